@@ -47,18 +47,21 @@ pub struct Config {
 }
 
 impl Config {
-    /// The listen address, unless the node chooses another port.
+    /// Returns the configured listen address, or the default. Without a configured one, the node
+    /// may choose another port.
     pub fn listen_or_default(&self) -> SocketAddr {
         self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, MANAGER_PORT).into())
     }
 
-    /// The address of `--listen`, else the one that the node has saved. Reads the state folder.
+    /// Returns the IP address of `--listen`, else the one that the node has saved. Reads the state
+    /// folder.
     pub fn listen_ip(&self) -> IpAddr {
         let saved = || NodeFiles::new(&self.state_dir).read_listen_ip();
         self.listen.map(|addr| addr.ip()).or_else(saved).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
     }
 
-    /// The configured `host:port` for other nodes, as far as it is known before the node listens.
+    /// Returns the configured `host:port` for other nodes, as far as it is known before the node
+    /// listens.
     pub fn configured_advertise(&self) -> Option<String> {
         Some(self.advertise.as_ref()?.with_default_port(self.listen_or_default().port()))
     }
@@ -74,7 +77,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Formats it as `host:port`.
+    /// Formats the address as `host:port`, with `port` if it has none.
     pub fn with_default_port(&self, port: u16) -> String {
         let (host, port) = (&self.host, self.port.unwrap_or(port));
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -88,7 +91,7 @@ pub fn advertised(text: &str) -> Result<Address, InvalidValue> {
     let host = &addr.host;
     let is_address = match host.parse::<IpAddr>() {
         Ok(addr) => !addr.is_unspecified(),
-        // What has no letter is a mistyped address, and no host name.
+        // A text without letters is a mistyped IP address, not a host name.
         Err(_) => host.contains(char::is_alphabetic),
     };
     if is_address {
@@ -111,12 +114,13 @@ pub fn resolved(text: &str) -> Result<Address, InvalidValue> {
     Ok(Address { host, port })
 }
 
-/// The address of a manager to join, from `HOST` or `HOST:PORT`.
+/// Parses the address of a manager to join, `HOST` or `HOST:PORT`, and adds the default port.
 pub fn manager_addr(text: &str) -> Result<String, InvalidValue> {
     host_and_port(text).map(|addr| addr.with_default_port(MANAGER_PORT))
 }
 
-/// The one address of an interface that others can use: of IPv4 if it has one, else of IPv6.
+/// Chooses the address of an interface that others can use: IPv4 if it has one, else IPv6. Fails
+/// unless there is exactly one.
 pub(crate) fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, InvalidValue> {
     let usable = addrs.iter().filter(|addr| !is_link_local(addr));
     let (v4, v6): (Vec<&IpAddr>, Vec<&IpAddr>) = usable.partition(|addr| addr.is_ipv4());
@@ -138,7 +142,7 @@ pub(crate) fn is_link_local(addr: &IpAddr) -> bool {
     }
 }
 
-/// The host of `HOST` or `HOST:PORT`, if it is an IP address.
+/// Returns the host of `HOST` or `HOST:PORT`, if it is an IP address.
 pub fn ip_of(addr: &str) -> Option<IpAddr> {
     host_and_port(addr).ok()?.host.parse().ok()
 }
@@ -148,7 +152,7 @@ pub fn names_interface(addr: &str) -> bool {
     resolved(addr).ok() != host_and_port(addr).ok()
 }
 
-/// Host and port of a text that need not have a port; IPv6 needs brackets only with one.
+/// Parses `HOST` or `HOST:PORT`. An IPv6 address needs brackets only if a port follows.
 pub fn host_and_port(text: &str) -> Result<Address, InvalidValue> {
     let expected = || {
         InvalidValue::new(

@@ -59,7 +59,8 @@ pub async fn serve(bound: Bound, path: impl Into<RequestPath>, shutdown: Cancell
     serve_boxed(bound, path.into(), shutdown).await;
 }
 
-/// Boxed and not generic, so that callers in other crates do not compile the server again.
+/// Implements `serve`. It is boxed and not generic, so that callers in other crates do not compile
+/// the server again.
 fn serve_boxed(
     bound: Bound,
     path: RequestPath,

@@ -1,5 +1,5 @@
-//! Log lines to standard error, as text or JSON. A thread of its own writes them, so that a stalled
-//! reader stops nothing.
+//! Writes log lines to standard error, as text or JSON. A separate thread writes them, so that a
+//! stalled reader blocks nothing.
 
 pub mod failures;
 pub mod recent;
@@ -16,7 +16,7 @@ use tracing_subscriber::{
     util::{SubscriberInitExt as _, TryInitError},
 };
 
-/// Lines that wait for the reader. Further ones are dropped.
+/// Maximum lines queued for standard error. Further ones are dropped.
 const QUEUED_LINES_MAX: usize = 16_384;
 const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_is_a_word_that_is_known() {
+    fn only_known_log_levels_are_accepted() {
         for (typed, expected) in [
             ("info", "error,info"),
             ("warning", "error,warn"),

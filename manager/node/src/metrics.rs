@@ -34,7 +34,7 @@ use crate::{
     logging::failures,
 };
 
-/// Connections at once; Prometheus needs one.
+/// Maximum concurrent connections; Prometheus needs one.
 const CONNECTIONS_MAX: usize = 16;
 /// Timeout for a request's head, so that idle connections do not block others.
 const HEADER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -74,6 +74,7 @@ pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: Cancellation
             },
             () = shutdown.cancelled() => return,
         };
+
         let daemon = daemon.clone();
         let shutdown = shutdown.clone();
         tokio::spawn(async move {
@@ -87,7 +88,7 @@ pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: Cancellation
                 .header_read_timeout(HEADER_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service);
             tokio::select! {
-                // A client that breaks off is its own affair.
+                // Errors are ignored: they only mean that the client disconnected.
                 _ = connection => {}
                 () = shutdown.cancelled() => {}
             }
@@ -110,14 +111,14 @@ fn answer<B>(request: &Request<B>, daemon: &Daemon) -> Response<Full<Bytes>> {
     response
 }
 
-/// Everything as OpenMetrics.
+/// Renders all metrics of the daemon as OpenMetrics.
 pub fn render(daemon: &Daemon) -> String {
     let mut registry = Registry::default();
     register(&mut registry, daemon);
     text(&registry)
 }
 
-/// The metrics of a manager alone, as OpenMetrics.
+/// Renders only the metrics of a manager, as OpenMetrics.
 pub fn render_manager(
     status: &GetRaftStatusResponse,
     tables: &Tables,
@@ -151,6 +152,7 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
         states.get_or_create(&labels).set(i64::from(name == state.name()));
     }
     registry.register("skep_daemon_state", "1 for the state that the daemon is in", states);
+
     let failing = Family::<ByActivity, Gauge>::default();
     for failure in failures::current() {
         failing.get_or_create(&ByActivity { activity: failure.activity }).set(1);
@@ -175,6 +177,7 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
         "When the node's certificate ends, in seconds since 1970",
         not_after,
     );
+
     let manager = node.manager();
     gauge(
         registry,
@@ -183,6 +186,7 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
         u64::from(manager.is_some()),
     );
     let Some(manager) = manager else { return };
+
     let (status, view) = (manager.raft_status(), manager.view());
     register_manager(registry, &status, &view, manager.leader_services());
     let refused = Counter::<u64>::default();
@@ -204,12 +208,14 @@ fn register_manager(
     raft(registry, status);
     objects(registry, tables);
     skep_rpc_workloads::workloads::register_metrics(registry, tables);
-    // For the next scrape.
+
+    // Request new samples now, so that the next scrape has them.
     services.reports.request_samples();
     skep_rpc_node_calls::usage::register_metrics(registry, tables, &services.reports.samples());
     let now = services.https.now();
     skep_rpc_data::volumes::register_metrics(registry, tables, &services.reports.samples(), now);
     skep_rpc_workloads::https::register_metrics(registry, tables, now);
+
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,
@@ -223,6 +229,7 @@ fn register_manager(
         "Open calls to containers through this manager",
         calls as u64,
     );
+
     if let Some(Ok(end)) = skep_objects::cluster::get(tables).map(|cluster| root_end(cluster)) {
         let seconds = end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         gauge(
@@ -232,9 +239,11 @@ fn register_manager(
             seconds,
         );
     }
+
     services.dispatcher.metrics().register(registry);
     let sessions = services.dispatcher.session_count() as u64;
     gauge(registry, "skep_dispatcher_sessions", "Nodes in session with this manager", sessions);
+
     let findings = services.allocator.findings();
     let help = "Networks, addresses and ports that did not agree when this manager began to lead";
     gauge(registry, "skep_allocator_findings", help, findings);
@@ -304,10 +313,12 @@ fn raft(registry: &mut Registry, status: &GetRaftStatusResponse) {
     for (name, help, value) in rows {
         gauge(registry, name, help, value);
     }
+
     if let Some(count) = status.tolerated_failures {
         let help = "How many more managers may fail before the quorum is lost; only on the leader";
         gauge(registry, "skep_raft_tolerated_failures", help, count.into());
     }
+
     let reachable = Family::<ByPeer, Gauge>::default();
     let lag = Family::<ByPeer, Gauge>::default();
     for member in &status.members {

@@ -45,7 +45,7 @@ pub fn address(ip: IpAddr) -> Address {
     Address { host: ip.to_string(), port: None }
 }
 
-/// The options of a manager that listens on a free port of this address.
+/// Returns the options of a manager that listens on a free port of this address.
 pub fn listening_on(ip: IpAddr) -> InitOptions {
     let port = TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap().port();
     InitOptions { listen: ListenAddr { ip: Some(ip), port: Some(port) }, ..Default::default() }
@@ -59,7 +59,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A daemon that is in no swarm. `change` gets its options.
+    /// Starts a daemon that is in no swarm. `change` may modify its configuration.
     pub async fn start(change: impl FnOnce(&mut Config)) -> Machine {
         let (folder, shutdown) = (tempfile::tempdir().unwrap(), CancellationToken::new());
         let mut config = config(folder.path());
@@ -70,7 +70,7 @@ impl Machine {
         Machine { daemon, actor, shutdown, _folder: folder }
     }
 
-    /// The only manager of a new swarm.
+    /// Starts the only manager of a new swarm.
     pub async fn manager_at(ip: IpAddr) -> (Machine, Arc<Node>) {
         let machine = Machine::start(|config| config.listen = Some((ip, 0).into())).await;
         let node = machine.daemon.init(InitOptions::default()).await.unwrap();

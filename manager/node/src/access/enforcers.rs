@@ -1,4 +1,4 @@
-//! Whether every manager enforces the rights of users. A stock one that leads would store
+//! Checks that every manager enforces the rights of users. A stock manager that leads would store
 //! whatever it is sent.
 
 use std::{collections::HashMap, time::Duration};
@@ -12,12 +12,14 @@ use tonic::Status;
 
 use super::Access;
 
-/// How long an answer counts. A manager can be replaced by another version under the same raft ID.
+/// How long a member's answer is cached. It is short, because a manager can be replaced by another
+/// version under the same raft ID.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(2);
 
-/// A manager that does not answer delays a write for no longer.
+/// The longest that an unresponsive manager delays a write.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The same for the leader, without which the write fails anyway.
+/// The timeout for probing the leader. It is longer, because the write fails without the leader
+/// anyway.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last answer of each member by its raft ID, and when it was last asked.
@@ -25,8 +27,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Enforcers(Mutex<HashMap<u64, (Option<bool>, Instant)>>);
 
 impl Access {
-    /// Fails if a member does not enforce the rights of users. One that is down counts with its
-    /// last answer, and without one is no obstacle, unless it leads.
+    /// Fails if a member does not enforce the rights of users. For a member that is down, its last
+    /// answer is used. A member that has never answered blocks the write only if it leads.
     pub async fn check_enforcers(&self) -> Result<(), Status> {
         let own = self.group.own_raft_id();
         let mut others = self.group.members();

@@ -19,7 +19,7 @@ use crate::{
     daemon::Daemon,
 };
 
-/// The guard of a socket, or of one connection.
+/// Authorizes and audits the Engine API requests of one local socket, or of one remote connection.
 pub struct EngineGuard {
     daemon: Daemon,
     entrance: Entrance,
@@ -29,19 +29,21 @@ pub struct EngineGuard {
 
 struct RemoteClient {
     certificate: Option<Identity>,
-    /// Cuts the connection.
+    /// Closes the connection when cancelled.
     cut: CancellationToken,
-    /// The administrators who have used it.
+    /// The administrators who have used the connection, and whose revocation closes it.
     watched: Mutex<Vec<Identity>>,
 }
 
 impl EngineGuard {
-    /// For clients whose rights follow from the entrance.
+    /// Creates the guard of a local socket, whose clients get their rights from the socket they
+    /// use.
     pub fn local(daemon: Daemon, entrance: Entrance) -> EngineGuard {
         EngineGuard { daemon, entrance, remote: None }
     }
 
-    /// For a client that shows a certificate, or a token in each request.
+    /// Creates the guard of a remote client, which presents a certificate, or a token in each
+    /// request.
     pub(super) fn remote(
         daemon: Daemon,
         entrance: Entrance,
@@ -55,12 +57,14 @@ impl EngineGuard {
         }
     }
 
-    /// A token of this swarm counts before all else. Other headers may be for a proxy or a plugin.
+    /// Identifies the client of a request. A token of this swarm takes precedence over the
+    /// certificate and the socket. Other `Authorization` headers are ignored, as they may be for a
+    /// proxy or a plugin.
     fn identity(&self, head: &Parts) -> Identity {
         let mut headers = head.headers.get_all(AUTHORIZATION).iter().map(|value| value.as_bytes());
         let token = headers.find(|value| String::from_utf8_lossy(value).contains(TOKEN_PREFIX));
         match token {
-            // This socket never has more than its role.
+            // A token must not raise the rights of the discovery socket.
             Some(_) if self.entrance == Entrance::DiscoverySocket => Identity::Anonymous,
             Some(token) => Identity::of_authorization(token),
             None => self
@@ -82,7 +86,8 @@ impl EngineGuard {
         }
     }
 
-    /// The streams of the engine pass no layer that could end them.
+    /// Closes a remote administrator's connection when their rights are revoked. Streams to the
+    /// engine pass through no other layer that could end them.
     fn cut_at_revocation(&self, access: Arc<Access>, identity: &Identity, principal: Principal) {
         let Some(client) = &self.remote else { return };
         let mut watched = client.watched.lock();

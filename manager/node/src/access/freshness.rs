@@ -8,9 +8,10 @@ use tonic::Status;
 
 use super::Access;
 
-/// How long a confirmation by the leader counts. Asking for each call would add a round trip to it.
+/// How long a confirmation by the leader stays valid. Asking for each call would add a round trip
+/// to it.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(1);
-/// How long calls and streams wait for one. An election is over by then.
+/// How long calls and streams wait for a confirmation. An election is over by then.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -19,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Freshness(Mutex<Option<Instant>>);
 
 impl Access {
-    /// Whether the store lacks at most the writes of the last second.
+    /// Returns whether the store is known to lack at most the writes of the last second.
     pub(super) fn is_fresh(&self) -> bool {
         self.freshness.0.lock().is_some_and(|at| at.elapsed() < CONFIRMATION_LIFETIME)
     }

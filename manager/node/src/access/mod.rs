@@ -57,7 +57,7 @@ pub struct Access {
     is_enabled: AtomicBool,
 }
 
-/// The answer to a source that has failed too often.
+/// Returns the error for an address that has sent too many wrong credentials.
 pub fn throttled() -> Status {
     Status::resource_exhausted(
         "too many wrong credentials came from this address; wait some seconds",
@@ -86,13 +86,13 @@ impl Access {
         }
     }
 
-    /// That of the daemon's manager, if one is running.
+    /// Returns the access control of the daemon's manager, if one is running.
     pub fn of(daemon: &Daemon) -> Option<Arc<Access>> {
         let State::Active(node) = daemon.state() else { return None };
         Some(node.manager()?.access().clone())
     }
 
-    /// Whether the swarm has had a user. From then on calls are audited.
+    /// Returns whether the swarm has ever had a user. From then on calls are audited.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled.load(Relaxed)
             || users::is_enabled(&self.store.view()) && {
@@ -101,7 +101,7 @@ impl Access {
             }
     }
 
-    /// The caller as this manager's store has it now.
+    /// Looks up the caller's current rights in this manager's store.
     pub fn principal(&self, identity: &Identity) -> Result<Principal, Refusal> {
         Principal::of(&self.store.view(), identity, self.clock.now().into())
     }
@@ -132,6 +132,8 @@ impl Access {
             Err(_) if is_user => self.decide_again(decide).await,
             decided => decided,
         };
+
+        // The store may have missed a revocation, so catch up and decide again.
         if is_user && admitted.is_ok() && !was_fresh {
             self.wait_until_fresh().await?;
             admitted = decide(&self.store.view());
@@ -148,7 +150,7 @@ impl Access {
         decide: impl FnOnce(&Tables) -> Result<R, Refusal>,
     ) -> Result<R, Refusal> {
         if !self.store.leads() {
-            // Without a leader, what is known here is all there is.
+            // If no leader answers, decide from the local store anyway.
             let _ = timeout(CATCH_UP_TIMEOUT, self.group.read_barrier()).await;
         }
         decide(&self.store.view())

@@ -29,13 +29,13 @@ use tracing::{debug, warn};
 use super::{Access, engine_guard::EngineGuard, revocable::Revocable};
 use crate::{config::host_and_port, daemon::State, request_path::RequestPath};
 
-/// How often a manager makes itself a new certificate.
+/// How often a manager renews the certificate that it presents to users.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Concurrent calls on a connection.
 const STREAMS_MAX: u32 = 256;
 
-/// Detects clients that have gone.
+/// The interval of HTTP/2 pings, which detect dead clients.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The daemon's servers.
@@ -60,13 +60,14 @@ struct Tls {
 }
 
 impl UserPort {
-    /// Sets the manager.
+    /// Gives the port the access control of its manager, once that runs.
     pub fn complete(&self, access: Arc<Access>) {
         let _ = self.access.set(access);
     }
 }
 
-/// Gives each manager of the daemon the servers. Never returns while the daemon runs; safe to drop.
+/// Passes the servers to the user port of each manager that the daemon starts. Never returns while
+/// the daemon runs; safe to drop.
 pub async fn attach(servers: Servers) {
     let servers = Arc::new(servers);
     let mut states = servers.path.daemon().watch_state();
@@ -92,7 +93,7 @@ pub async fn attach(servers: Servers) {
     }
 }
 
-/// The names and addresses by which clients may reach any manager.
+/// Returns the names and addresses by which clients may reach any manager.
 fn hosts(access: &Access, stored: &[String]) -> Vec<String> {
     let view = access.store.view();
     let mut hosts: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
@@ -113,7 +114,7 @@ impl skep_api::listener::UserPort for UserPort {
         let hosts = hosts(access, &authority.hosts);
         let mut tls = self.tls.lock();
         let now = access.clock.now();
-        // A certificate from a date that was ahead is not valid yet.
+        // If the clock was set back, the certificate is not valid yet and must be renewed too.
         let is_fresh =
             |tls: &Tls| now.duration_since(tls.made_at).is_ok_and(|age| age < RENEWAL_INTERVAL);
         if tls.as_ref().is_none_or(|tls| tls.hosts != hosts || !is_fresh(tls)) {
@@ -138,11 +139,14 @@ impl skep_api::listener::UserPort for UserPort {
         let Some(servers) = self.servers.get().and_then(Weak::upgrade) else {
             return async {}.boxed();
         };
+
         let session = stream.get_ref().1;
         let certificate = session
             .peer_certificates()
             .and_then(<[_]>::first)
             .map(|der| Identity::of_certificate(der));
+
+        // `skep` selects gRPC by ALPN. All other clients get the Engine API.
         let served = if session.alpn_protocol() == Some(USER_ALPN) {
             serve_grpc(servers.path.clone(), stream, Entrance::Remote(from), certificate, stop)
                 .boxed()
@@ -161,6 +165,7 @@ impl skep_api::listener::UserPort for UserPort {
             )
             .boxed()
         };
+
         served
             .map(move |ended| {
                 ended

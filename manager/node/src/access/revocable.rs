@@ -1,5 +1,5 @@
-//! A connection that can be cut from outside, wherever it is by then: a hijacked one leaves its
-//! server.
+//! A connection that can be closed from outside with a token. This also works after it was
+//! hijacked, when its server no longer owns it.
 
 use std::{
     io,
@@ -17,7 +17,8 @@ pub(super) struct Revocable<T> {
 }
 
 impl<T: Unpin> Revocable<T> {
-    /// Fails once the token is cancelled, and cancels it when it is dropped.
+    /// Wraps `io` so that reads and writes fail once the token is cancelled. Dropping the wrapper
+    /// cancels the token.
     pub fn new(io: T, token: CancellationToken) -> Revocable<T> {
         Revocable {
             io,

@@ -13,18 +13,18 @@ use crate::config::address_of;
 pub struct Interfaces(pub Vec<(String, IpAddr)>);
 
 impl Interfaces {
-    /// Asks the system.
+    /// Reads the current addresses from the system.
     pub fn read() -> io::Result<Interfaces> {
         let all = if_addrs::get_if_addrs()?.into_iter();
         Ok(Interfaces(all.map(|interface| (interface.name.clone(), interface.ip())).collect()))
     }
 
-    /// The interface that has this address.
+    /// Returns the name of the interface that has this address.
     pub fn name_of(&self, ip: IpAddr) -> Option<&str> {
         self.0.iter().find(|(_, other)| *other == ip).map(|(name, _)| name.as_str())
     }
 
-    /// The only address of an interface that others can use, in the IP version of `like`.
+    /// Returns the interface's usable address in the IP version of `like`, if it has exactly one.
     pub fn address_of(&self, interface: &str, like: IpAddr) -> Option<IpAddr> {
         let own = self.0.iter().filter(|(name, _)| name == interface).map(|(_, ip)| *ip);
         let same_version: Vec<IpAddr> = own.filter(|ip| ip.is_ipv4() == like.is_ipv4()).collect();
@@ -32,7 +32,7 @@ impl Interfaces {
     }
 }
 
-/// This machine's address on its default route, in the IP version of `like`.
+/// Returns this machine's address on its default route, in the IP version of `like`.
 pub async fn default_route(like: IpAddr) -> io::Result<IpAddr> {
     // Connecting a UDP socket sends nothing; it only looks up the route. The addresses are
     // reserved for documentation (RFC 5737 and 3849), so they have the default route.

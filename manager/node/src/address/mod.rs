@@ -43,7 +43,7 @@ impl AddressStatus {
         self.0.borrow().clone()
     }
 
-    /// Follows the state.
+    /// Subscribes to changes of the state.
     pub fn watch(&self) -> watch::Receiver<AddressState> {
         self.0.subscribe()
     }

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Interfaces;
 use crate::config::is_link_local;
 
-/// Former addresses that are kept. The engine may miss some moves, because it has to restart.
+/// How many former addresses are kept. The engine may miss some moves, because it has to restart
+/// for each.
 const FORMER_MAX: usize = 8;
 
 /// Who chose an address.
@@ -29,7 +30,7 @@ pub struct AddressRecord {
     pub origin: Origin,
     /// The last interface that had the address. `None` if none ever had it.
     pub interface: Option<String>,
-    /// The newest is last.
+    /// The addresses from which the machine has moved, the newest last.
     pub former: Vec<IpAddr>,
     /// Whether a manager advertises `ip` at its start, whatever its raft group has stored.
     pub overrides_group: bool,
@@ -38,7 +39,7 @@ pub struct AddressRecord {
 }
 
 impl AddressRecord {
-    /// The first record of a node.
+    /// Creates the first record of a node.
     pub fn new(ip: IpAddr, origin: Origin, interfaces: &Interfaces) -> AddressRecord {
         AddressRecord {
             ip,
@@ -55,8 +56,8 @@ impl AddressRecord {
         self.interface.is_some() && interfaces.name_of(self.ip).is_none()
     }
 
-    /// The record of a node that is seen to advertise `ip`. An option of `skepd` may have changed
-    /// the address. That counts as a move only if the previous one is lost.
+    /// Updates the record for a node that now advertises `ip`. An option of `skepd` may have
+    /// changed the address. That counts as a move only if the previous one is lost.
     pub fn observed(self, ip: IpAddr, interfaces: &Interfaces) -> AddressRecord {
         let new = AddressRecord::new(ip, Origin::Fixed, interfaces);
         if ip == self.ip {
@@ -68,7 +69,7 @@ impl AddressRecord {
         }
     }
 
-    /// This record as the result of a move from these addresses.
+    /// Marks this record as the result of a move from the `former` addresses.
     pub fn after(self, former: impl IntoIterator<Item = IpAddr>) -> AddressRecord {
         let mut former: Vec<IpAddr> = former.into_iter().filter(|ip| *ip != self.ip).collect();
         former.dedup();
@@ -76,8 +77,8 @@ impl AddressRecord {
         AddressRecord { awaits_nodes: !former.is_empty(), former, ..self }
     }
 
-    /// The address that has probably replaced the lost one: that of the same interface, or else
-    /// that of the default route.
+    /// Returns the address that has probably replaced the lost one: that of the same interface, or
+    /// else that of the default route.
     pub fn replacement(&self, interfaces: &Interfaces, route: Option<IpAddr>) -> Option<IpAddr> {
         let of_interface =
             self.interface.as_ref().and_then(|name| interfaces.address_of(name, self.ip));
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_returns_is_no_former_one() {
+    fn the_current_address_is_removed_from_the_former_ones() {
         let moved_back = on_eth0(Origin::Fixed).after([ip("192.0.2.1"), ip("192.0.2.9")]);
         assert_eq!(moved_back.former, [ip("192.0.2.9")]);
     }

@@ -12,14 +12,14 @@ use super::Record;
 /// The size at which a file is rotated.
 const FILE_BYTES_MAX: u64 = 10 << 20;
 
-/// The files of a series.
+/// The maximum number of files in a series.
 const FILES_MAX: usize = 10;
 
 pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-/// What a reader has not got.
+/// Describes the records that a read could not return.
 #[derive(Default)]
 pub(super) struct Unread {
     pub damaged_lines: usize,
@@ -35,12 +35,13 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// The records of calls that were let through.
+    /// Returns the series for calls that were authorized.
     pub fn changes(folder: &Path) -> Series {
         Series { path: folder.join("changes.log"), file_bytes_max: FILE_BYTES_MAX }
     }
 
-    /// Refusals have their own files, so that nobody can push changes out of the log with them.
+    /// Returns the series for refused calls. They have their own files, so that nobody can push
+    /// changes out of the log with them.
     pub fn refusals(folder: &Path) -> Series {
         Series { path: folder.join("refusals.log"), file_bytes_max: FILE_BYTES_MAX }
     }
@@ -85,7 +86,7 @@ impl Series {
     /// Passes the records to `take`, the newest first, until it returns false.
     pub fn read(&self, mut take: impl FnMut(Record) -> bool) -> io::Result<Unread> {
         let (mut unread, mut oldest) = (Unread::default(), String::new());
-        // All are opened first, so that a rotation repeats none.
+        // Open all files first, so that a rotation during the read cannot repeat records.
         let opened = (0..FILES_MAX).map(|age| File::open(self.file(age)));
         let files = opened.filter(|file| {
             !file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_files_are_dropped_and_a_cut_line_costs_no_other() {
+    fn old_files_are_dropped_and_a_truncated_line_loses_no_other_record() {
         let folder = tempfile::tempdir().unwrap();
         let series = Series { file_bytes_max: 10, ..Series::changes(&folder.path().join("audit")) };
         let append = |number: usize| {

@@ -20,7 +20,7 @@ use super::{
     writer::{Entry, Writer},
 };
 
-/// Entries that wait to be written: a second of the fastest writes.
+/// Maximum queued entries: about a second at the highest write rate.
 const QUEUE_MAX: usize = 16_384;
 /// How long a call waits for the disk.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// The log in this state folder.
+    /// Creates the log in this state folder.
     pub fn new(state_dir: &Path, clock: Clock) -> AuditLog {
         let writer = Writer {
             manager: OnceLock::new(),
@@ -43,7 +43,7 @@ impl AuditLog {
         AuditLog { writer, queue: OnceLock::new() }
     }
 
-    /// Continues the files of the manager with this host name, if it has any.
+    /// Sets the manager's host name, and starts the writer if the log already has files.
     pub fn resume(&self, manager: &str) {
         self.writer.manager.get_or_init(|| manager.to_owned());
         if self.folder().exists() {
@@ -76,7 +76,7 @@ impl AuditLog {
         }
     }
 
-    /// Waits until the files have the records so far.
+    /// Waits until the records added so far are written, for at most `FLUSH_TIMEOUT`.
     pub async fn flush(&self) {
         let (flush, flushed) = oneshot::channel();
         if self.queue.get().is_some_and(|queue| queue.try_send(Entry::Flush(flush)).is_ok()) {
@@ -84,7 +84,7 @@ impl AuditLog {
         }
     }
 
-    /// Notes that no record is missing, when the manager stops.
+    /// Marks the log as complete. Call it when the manager stops.
     pub async fn close(&self) {
         if self.queue.get().is_some_and(|queue| queue.try_send(Entry::Close).is_ok()) {
             self.flush().await;
@@ -95,7 +95,7 @@ impl AuditLog {
         &self.writer.folder
     }
 
-    /// The records that are missing, if the files do not tell of them yet.
+    /// Describes the lost records that are not yet noted in the files, if there are any.
     pub(super) fn unrecorded_gap(&self) -> Option<String> {
         self.writer.gap.lock().describe()
     }
@@ -133,7 +133,7 @@ mod tests {
         log
     }
 
-    /// The newest first.
+    /// Returns the recorded actions, the newest first.
     fn actions(log: &AuditLog) -> String {
         let mut read = Vec::new();
         let take = |record: Record| {

@@ -20,13 +20,13 @@ use super::{
 };
 use crate::access::Access;
 
-/// The records of one answer.
+/// The maximum number of records in one response.
 const RECORDS_MAX: usize = 10_000;
 
 /// The size of a full answer whose records have the longest fields.
 const ANSWER_BYTES_MAX: usize = 40 << 20;
 
-/// A manager may have to read 200 MiB.
+/// The timeout for another manager's records. It may have to read 200 MiB.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The service. Cheap to clone.
@@ -123,8 +123,8 @@ fn order(time: Option<Timestamp>) -> Option<(i64, i32)> {
     time.map(|time| (time.seconds, time.nanos))
 }
 
-/// The newest `limit` matching records of each series, the oldest first. Missing records may have
-/// matched, so a gap that the filters leave out becomes a warning.
+/// Reads the newest `limit` matching records of each series, the oldest first. Lost records might
+/// have matched, so a gap record that the filters exclude becomes a warning.
 fn read(
     folder: &Path,
     request: &ListAuditRecordsRequest,
@@ -132,6 +132,7 @@ fn read(
 ) -> io::Result<ListAuditRecordsResponse> {
     let (mut records, mut warnings, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
     let is_in_period = |time: &str| order(time.parse().ok()) >= order(request.since);
+
     for (name, series) in
         [("changes", Series::changes(folder)), ("refusals", Series::refusals(folder))]
     {
@@ -147,6 +148,7 @@ fn read(
             }
             records.len() < end
         })?;
+
         if unread.damaged_lines > 0 {
             warnings
                 .push(format!("{name}.log has {}", counted(unread.damaged_lines, "damaged line")));
@@ -155,6 +157,7 @@ fn read(
             warnings.push(format!("{name} from before {oldest} are no longer kept"));
         }
     }
+
     if !gaps.is_empty() {
         warnings.push(format!("records may be missing before {}", shortened(&gaps)));
     }

@@ -24,7 +24,7 @@ use super::{
 };
 
 const MARKER_FILE: &str = "in-use";
-/// The entries of one write.
+/// The maximum number of entries in one write.
 const BATCH_MAX: usize = 1024;
 
 pub(super) enum Entry {
@@ -35,11 +35,11 @@ pub(super) enum Entry {
     Close,
 }
 
-/// Records that are missing, and of which the files do not tell yet.
+/// Lost records that are not yet noted in the files.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Gap {
     pub records: u64,
-    /// Whether the last manager has not closed the log.
+    /// Whether the previous run of the manager did not close the log.
     is_unclosed: bool,
 }
 

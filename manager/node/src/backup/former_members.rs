@@ -25,7 +25,8 @@ use tracing::{debug, info, warn};
 /// The label: `RAFT-ID@HOST:PORT`, separated by spaces.
 pub const LABEL: &str = "skep.former-managers";
 
-/// Delay between two rounds. They never end: a lost manager may come back after years.
+/// Delay between two rounds of the search. It never ends, because a lost manager may come back
+/// after years.
 const ROUND_DELAY: Duration = Duration::from_secs(3);
 
 /// A member of the raft group from before a restore.
@@ -38,13 +39,13 @@ pub struct FormerMember {
 }
 
 impl FormerMember {
-    /// The member as snapshots have it.
+    /// Converts a raft member from a snapshot.
     pub fn new(member: &RaftMember) -> FormerMember {
         FormerMember { raft_id: member.raft_id, addr: member.addr.clone() }
     }
 }
 
-/// The former members whose address no member has taken since.
+/// Returns the former members whose address no current member has taken.
 pub fn former_members(cluster: &Cluster) -> Vec<FormerMember> {
     let annotations = cluster.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     let label = annotations.and_then(|annotations| annotations.labels.get(LABEL));

@@ -15,7 +15,7 @@ use crate::{
     node::{RestorePlan, rehearse},
 };
 
-/// Memory that is reserved before the content has shown to be that long.
+/// The most memory that is allocated up front. The announced length is not trusted beyond that.
 const RESERVED_BYTES_MAX: u64 = 256 << 20;
 
 /// The service of one daemon.
@@ -37,7 +37,7 @@ impl Restore for RestoreService {
         &self,
         request: Request<Streaming<RestoreBackupRequest>>,
     ) -> Result<Response<RestoreBackupResponse>, Status> {
-        // Before anything is sent; the daemon checks again.
+        // Refuse before the backup is uploaded. The daemon checks again later.
         if matches!(self.daemon.state(), State::Active(_)) {
             return Err(match self.daemon.engine() {
                 None => DaemonError::AlreadyInSwarm.into(),
@@ -71,7 +71,8 @@ impl Restore for RestoreService {
         let turn = self.rehearsal.clone().try_lock_owned().map_err(busy)?;
         let (_, facts, content) = receive(request).await?;
         let daemon = self.daemon.clone();
-        // A task of its own, which deletes its folder also if the caller is gone.
+        // Run in a separate task, so that the rehearsal's folder is deleted even if the caller
+        // disconnects.
         let rehearsing = tokio::spawn(async move {
             let _turn = turn;
             rehearse(facts, content, daemon.config()).await

@@ -32,15 +32,15 @@ use crate::{
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval at which a node that a full disk or a wrong date has stopped is started again.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval at which the reserve of disk space is completed.
+/// The interval at which the reserve of disk space is refilled.
 const RESERVE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A node that a full disk or a wrong date has stopped.
+/// The settings for restarting a node that was stopped by a full disk or a wrong date.
 #[derive(Clone)]
 struct Waiting {
-    /// A manager that was unlocked must not need the operator again.
+    /// The key of a manager that was unlocked, so that the operator need not unlock it again.
     unlock_key: Option<UnlockKey>,
-    /// Whether the start that has failed was to drop the other members.
+    /// Whether the failed start was to drop the other members.
     force_new_cluster: bool,
 }
 
@@ -86,7 +86,8 @@ impl Actor {
     }
 
     pub async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {
-        // The start waits for a listen address that is missing. The status has to say why.
+        // Check the address first: the start waits while the listen address is missing, and the
+        // status has to say why.
         self.check_address().await;
         tokio::select! {
             () = self.resume() => {}
@@ -150,7 +151,7 @@ impl Actor {
         self.state.send_replace(state);
     }
 
-    /// The state after an error. A full disk is waited out.
+    /// Returns the state after an error. If the disk is full, also schedules a restart.
     fn failed(
         &mut self,
         error: String,
@@ -161,7 +162,8 @@ impl Actor {
         State::Failed(error)
     }
 
-    /// The state after a failed start. A wrong date is waited out too.
+    /// Returns the state after a failed start. If the disk is full or the date is wrong, also
+    /// schedules a restart.
     fn failed_to_open(
         &mut self,
         error: &DaemonError,
@@ -175,8 +177,9 @@ impl Actor {
         self.failed(error.to_string(), unlock_key, force_new_cluster)
     }
 
-    /// Starts a node that has been waiting, as a restart of the daemon would: the log is
-    /// read and written anew, so nothing rests on a write or a sync that has failed.
+    /// Restarts a node that was stopped by a full disk or a wrong date. As after a restart of the
+    /// daemon, the log is read and rewritten, so nothing depends on a write or a sync that has
+    /// failed.
     async fn reopen(&mut self) {
         let Some(Waiting { unlock_key, force_new_cluster }) = self.waiting.clone() else {
             return;
@@ -330,7 +333,7 @@ impl Actor {
         self.enter(&config, StartMode::Join(plan), Origin::Fixed).await
     }
 
-    /// Every start of the node reads the listen address from the state folder.
+    /// Saves the listen address in the state folder, from which every start of the node reads it.
     fn save_listen(&self, listen: ListenAddr) -> Result<(), NodeError> {
         listen.ip.map_or(Ok(()), |ip| self.files.write_listen_ip(ip))?;
         listen.port.map_or(Ok(()), |port| self.files.write_port(port))
@@ -347,7 +350,8 @@ impl Actor {
         config
     }
 
-    /// The configuration of a manager that has no leader to correct its address.
+    /// Returns the configuration for the only manager of a swarm. Refuses an unspecified advertised
+    /// address, because there is no leader to correct it.
     fn of_only_manager(
         &self,
         advertise: Option<Address>,
@@ -412,6 +416,7 @@ impl Actor {
                         afterwards with --listen of skepd";
             return Err(DaemonError::InvalidArgument(text.to_owned()));
         }
+
         self.save_listen(listen)?;
         self.state.send_replace(State::Pending);
         // A running manager is unlocked, and must stay so across the restart.
@@ -441,6 +446,7 @@ impl Actor {
             }
             return Err(DaemonError::NotInSwarm);
         }
+
         if let Some(running) = &self.running {
             if !force && let Some(detail) = running.node.leave_warning() {
                 return Err(DaemonError::LeaveManager { detail });
@@ -455,6 +461,7 @@ impl Actor {
                 )),
             });
         }
+
         let is_clone = self.files.read_original().is_some();
         self.stop_node().await;
         self.waiting = None;
@@ -511,7 +518,8 @@ impl Actor {
                 self.failed(error, unlock_key, false)
             }
         };
-        // A node that could start without new room would otherwise stop again at once.
+        // Free some reserved space before the restart. Otherwise a node that can start on the full
+        // disk would stop again at once.
         if self.waiting.is_some() && self.reserve.release_part() {
             warn!("the disk is full; using a part of the reserved space");
             self.state.send_replace(State::Pending);

@@ -20,7 +20,7 @@ pub enum DaemonError {
         "this node is not part of a swarm. Use \"skep swarm init\" or \"skep swarm join\" to make it part of one."
     )]
     NotInSwarm,
-    /// The key on disk is sealed.
+    /// The key on disk is encrypted with the unlock key.
     #[error(
         "Swarm is encrypted and needs to be unlocked before it can be used. Use \"skep swarm unlock\" to unlock it."
     )]
@@ -41,7 +41,7 @@ pub enum DaemonError {
         /// The effect on the swarm, and what to do.
         detail: String,
     },
-    /// The node has its new addresses, and its engine has not.
+    /// The daemon has changed its addresses, but its engine has not.
     #[error("skepd has changed its addresses. {0}")]
     EngineNotMoved(String),
     /// The request is invalid.
@@ -50,7 +50,7 @@ pub enum DaemonError {
     /// The node could not be brought up.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The daemon stops or has too much to do.
+    /// The daemon is stopping, or its request queue is full.
     #[error("the daemon is stopping or busy with other requests: try again")]
     Unavailable,
 }

@@ -76,7 +76,7 @@ impl Daemon {
         &self.config.backups
     }
 
-    /// The running manager, as the schedule of backups needs it.
+    /// Returns what scheduled backups need from the running manager, if there is one.
     pub fn manager_for_backups(&self) -> Option<LocalManager> {
         let State::Active(node) = self.state() else { return None };
         let manager = node.manager()?;
@@ -184,8 +184,8 @@ impl Daemon {
         self.ask_with_engine(|reply| Request::Leave { force, reply }).await
     }
 
-    /// The address that the engine is configured to advertise, and whether it names an interface.
-    /// As in Docker, it applies to a new node that is given no address.
+    /// Returns the address that the engine is configured to advertise, and whether it names an
+    /// interface. As in Docker, it applies only to a new node that is given no address.
     async fn engine_default_addr(
         &self,
         given: &Option<Address>,
@@ -209,7 +209,8 @@ impl Daemon {
         }
     }
 
-    /// With an engine, the availability is that of the engine's node, which gets the tasks.
+    /// Passes the join options to the engine, if there is one. Moves the availability into them,
+    /// because it is the engine's node that gets the tasks.
     fn prepare_engine(
         &self,
         availability: &mut Option<node_spec::Availability>,
@@ -242,7 +243,7 @@ impl Daemon {
         }
     }
 
-    /// Opens a locked daemon.
+    /// Unlocks a locked daemon.
     pub async fn unlock(&self, key: UnlockKey) -> Result<(), DaemonError> {
         self.ask(|reply| Request::Unlock(key, reply)).await
     }

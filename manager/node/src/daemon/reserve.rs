@@ -10,17 +10,19 @@ use std::{
 use rustix::{fs::FallocateFlags, io::Errno};
 use skep_diagnosis::disk::space;
 
-/// The reserve, unless the disk is tiny. Several times the log of a small swarm, which is rewritten
-/// at each start.
+/// The size of the reserve, unless the disk is tiny. It is several times the log of a small swarm,
+/// which is rewritten at each start.
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
 /// The largest share of a disk that is reserved, as a divisor.
 const DISK_DIVISOR: u64 = 32;
-/// What has filled the disk usually takes all that is released, so it is released in parts.
+/// The reserve is released in this many parts, because whatever filled the disk usually takes all
+/// released space too.
 const PARTS: u64 = 16;
 /// The reserve is taken only while this many times its size is free.
 const FREE_FACTOR: u64 = 4;
 
-/// A file without a name: no copy of the state folder has it, and it ends with the process.
+/// Reserved disk space, held as an unlinked file. So copies of the state folder do not include it,
+/// and it is freed when the process ends.
 pub struct Reserve {
     dir: PathBuf,
     file: Option<File>,
@@ -29,12 +31,12 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// An empty reserve on the file system of this folder.
+    /// Creates an empty reserve on the file system of this folder.
     pub fn new(dir: &Path) -> Reserve {
         Reserve { dir: dir.to_owned(), file: None, part_bytes: 0, parts: 0 }
     }
 
-    /// Completes the reserve, if the disk has enough room.
+    /// Refills the reserve, if the disk has enough room.
     pub fn fill(&mut self) -> io::Result<()> {
         if self.parts == PARTS {
             return Ok(());
@@ -60,7 +62,8 @@ impl Reserve {
     }
 }
 
-/// Whether the text of an error has the system's words for a full disk.
+/// Returns whether an error text contains the system's message for a full disk or an exceeded
+/// quota.
 pub fn is_disk_full(error: &str) -> bool {
     [Errno::NOSPC, Errno::DQUOT].iter().any(|errno| error.contains(&errno.to_string()))
 }

@@ -23,7 +23,7 @@ use crate::{
     node::NewClusterOptions,
 };
 
-/// Managers that a join may name at most: more is a mistake.
+/// The maximum number of managers that a join may name. More would be a mistake.
 const JOIN_REMOTES_MAX: usize = 64;
 
 impl From<DaemonError> for Status {
@@ -58,7 +58,7 @@ impl DaemonService {
     }
 }
 
-/// Reads the availability in a request; empty: none.
+/// Parses the availability in a request. Returns `None` for an empty text.
 pub fn availability(text: &str) -> Result<Option<node_spec::Availability>, Status> {
     match text {
         "" => Ok(None),
@@ -71,7 +71,7 @@ pub fn availability(text: &str) -> Result<Option<node_spec::Availability>, Statu
     }
 }
 
-/// Reads the advertised address in a request; empty: none.
+/// Parses the advertised address in a request. Returns `None` for an empty text.
 pub fn advertise(text: &str) -> Result<Option<Address>, Status> {
     if text.is_empty() {
         return Ok(None);
@@ -114,6 +114,7 @@ impl daemon_server::Daemon for DaemonService {
         {
             recovery::check_options(&request, &cluster)?;
         }
+
         let defaults = NewClusterOptions::default();
         let cluster = NewClusterOptions {
             autolock: request.autolock,
@@ -140,6 +141,7 @@ impl daemon_server::Daemon for DaemonService {
             listen: ListenAddr::parse(&request.listen_addr).map_err(DaemonError::from)?,
             cluster,
         };
+
         let node = self.daemon.init(options).await?;
         let keys = node.keys().await?;
         Ok(Response::new(InitResponse {

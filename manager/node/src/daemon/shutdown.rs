@@ -84,11 +84,12 @@ async fn wait_until_empty(node: &Node, request: EmptyMachineRequest) -> Result<(
     Err(Status::deadline_exceeded("its tasks have not stopped in time"))
 }
 
-/// Whether the machine is empty.
+/// Asks the leader to empty this machine. Returns whether it is empty.
 async fn ask(node: &Node, request: EmptyMachineRequest) -> Result<bool, Status> {
     let answer = match node.manager() {
         Some(manager) => ShutdownsClient::new(manager.local_service()).empty_machine(request).await,
-        // A clone that the leader has not yet found out would have the original emptied.
+        // Without a session this may be a clone that the leader has not detected yet, and the
+        // request would empty the original.
         None if !node.has_session() => Err(Status::unavailable("this node has no session")),
         None => {
             let channel = node.connect_to_manager().await;
@@ -99,12 +100,13 @@ async fn ask(node: &Node, request: EmptyMachineRequest) -> Result<bool, Status> 
     Ok(answer?.into_inner().is_done)
 }
 
-/// Whether there is a leader, and it does not empty machines.
+/// Returns whether the error comes from a leader that does not support or allow emptying machines.
 fn is_refusal(status: &Status) -> bool {
     matches!(status.code(), Code::Unimplemented | Code::FailedPrecondition)
 }
 
-/// Containers that an older version has started have no such label.
+/// Returns the stop time label of each task on the paired engine, by task ID. Containers that an
+/// older version started lack that label.
 fn stop_labels(node: &Node) -> BTreeMap<String, String> {
     let engine_id = node.paired_engine().and_then(|id| id.parse().ok());
     let Some((manager, engine_id)) = node.manager().zip(engine_id) else { return BTreeMap::new() };

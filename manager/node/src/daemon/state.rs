@@ -19,7 +19,7 @@ pub enum State {
         /// Why the node left the cluster, if it did.
         reason: Option<String>,
     },
-    /// On the way into a cluster.
+    /// The node is starting, or entering a cluster.
     Pending,
     /// A node of a cluster.
     Active(Arc<Node>),
@@ -30,7 +30,7 @@ pub enum State {
         /// The address of the other machine.
         original: String,
     },
-    /// The key on disk is sealed.
+    /// The key on disk is encrypted, and the daemon waits for the unlock key.
     Locked,
     /// Stopped with this error.
     Failed(String),
@@ -45,7 +45,7 @@ impl State {
         }
     }
 
-    /// In a word, for log lines and errors.
+    /// Returns the name of the state, for log lines and errors.
     pub fn name(&self) -> &'static str {
         match self {
             State::Inactive { .. } => "inactive",

@@ -5,7 +5,7 @@ use skep_proto::skep::{DaemonState, GetStatusResponse};
 use super::{Daemon, State};
 
 impl Daemon {
-    /// The current status. It is read from memory, so it is available in every state.
+    /// Returns the current status. It is read from memory, so it is available in every state.
     pub fn status(&self) -> GetStatusResponse {
         let config = self.config();
         let mut response = GetStatusResponse {

@@ -1,4 +1,4 @@
-//! The addresses of daemons that run in this process.
+//! Tests of address changes, with daemons that run in this process.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -12,7 +12,8 @@ use crate::{
     testing::{FakeEngine, LOCALHOST, Machine, address, listening_on},
 };
 
-/// No interface has it, as with an address behind NAT. But it leads to this machine.
+/// Returns a random loopback address. Like an address behind NAT, it reaches this machine although
+/// no interface has it.
 fn other_loopback_ip() -> IpAddr {
     [127, rand::random_range(1..=254), rand::random(), rand::random_range(1..=254)].into()
 }

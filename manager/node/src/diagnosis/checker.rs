@@ -8,11 +8,14 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{DiagnosisService, collect::collect, last_log_line};
 
-/// A report writes to the manager's disk, so a quiet swarm is asked only this often.
+/// How often the managers of a quiet swarm are asked for reports. Each report writes to the
+/// manager's disk.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// A new leader asks in each check for this long, until the managers report the time without one.
+/// For this long a new leader collects reports in every check, so that it learns from the managers
+/// how long the swarm had no leader.
 const START_PERIOD: Duration = Duration::from_secs(90);
-/// A check reads all tasks. The next one comes after at least this many times its duration.
+/// The interval between checks is at least this many times the duration of one, because each reads
+/// all tasks.
 const DELAY_FACTOR: u32 = 10;
 
 struct RepeatedDiagnosis {

@@ -16,7 +16,8 @@ use super::report::{ManagerParts, Reporter};
 /// How long the other managers may take. A report itself takes up to two seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The reports of all managers, this one included. Outside of a raft group there is only its own.
+/// Collects the reports of all managers, this one included. Outside of a raft group there is only
+/// this daemon's report.
 pub async fn collect(
     reporter: &Reporter,
     request: &DiagnosisReportRequest,
@@ -29,6 +30,7 @@ pub async fn collect(
             ..Default::default()
         }];
     };
+
     let status = manager.raft.status();
     let asked = status.members.iter().map(|member| async {
         let start = Instant::now();
@@ -37,6 +39,7 @@ pub async fn collect(
         } else {
             ask(manager, member, *request).await
         };
+
         let mut answered = DiagnosisManager {
             node_id: member.node_id.clone(),
             hostname: member.hostname.clone(),

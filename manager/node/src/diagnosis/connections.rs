@@ -1,4 +1,4 @@
-//! Whether the ports of other managers can be reached from here.
+//! Checks whether the ports of other managers can be reached from here.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use skep_objects::node::GOSSIP_PORT;
 use skep_proto::skep::{DiagnosisConnection, ManagerPeer};
 use tokio::time::timeout;
 
-/// Managers are near each other, so this is long.
+/// Managers are on the same network, so this timeout is generous.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Tries all ports of these managers at once. Nothing is sent.

@@ -9,15 +9,17 @@ use tonic::Request;
 
 use super::report::ManagerParts;
 
-/// The last five lines, in SwarmKit's notation. The very last ones may be empty.
+/// Requests the last five lines, in SwarmKit's notation. One is not enough, because the very last
+/// ones may be empty.
 const TAIL: i64 = -6;
-/// Nodes of other programs may ignore the tail.
+/// The most messages that are read. Nodes that run other software may ignore `TAIL`.
 const MESSAGES_MAX: usize = 100;
-/// A shorter value, such as "true", is also a part of ordinary lines.
+/// Shorter values are not hidden, because ones such as "true" also occur in ordinary lines.
 const SECRET_BYTES_MIN: usize = 5;
 const HIDDEN: &str = "[hidden]";
 
-/// The last line that is not empty, without the secrets that the swarm knows. Safe to drop.
+/// Fetches the task's last non-empty log line, and hides the secrets that the swarm knows. Safe to
+/// drop.
 pub async fn fetch(manager: &ManagerParts, task_id: &str) -> Option<String> {
     let request = SubscribeLogsRequest {
         selector: Some(LogSelector { task_ids: vec![task_id.to_owned()], ..Default::default() }),
@@ -38,7 +40,7 @@ pub async fn fetch(manager: &ManagerParts, task_id: &str) -> Option<String> {
     Some(without_secrets(&last?, secret_values(&view, task)))
 }
 
-/// The lines of the task's secrets, and the values of all its variables.
+/// Returns the lines of the task's secrets, and the values of all its environment variables.
 fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
     let Some(container) = task.container() else { return Vec::new() };
     let mut values = Vec::new();
@@ -52,10 +54,10 @@ fn secret_values(tables: &Tables, task: &Task) -> Vec<String> {
     values
 }
 
-/// The line without these values, and without the credentials in URLs.
+/// Hides these values, and the credentials in URLs, in a line.
 fn without_secrets(line: &str, mut values: Vec<String>) -> String {
     values.retain(|value| value.len() >= SECRET_BYTES_MIN);
-    // One value may contain another.
+    // Replace the longest first, because one value may contain another.
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
     let line = values.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
     let word = |word: &str| match (word.find("://"), word.rfind('@')) {

@@ -33,13 +33,13 @@ use crate::{
     node::RaftAdminService,
 };
 
-/// How long the machine may take: a disk that is slower than this does not work.
+/// The timeout for each check of the machine. A disk that is slower than this counts as hung.
 const MACHINE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The source of a daemon's reports. It works also outside of a swarm.
 #[derive(Clone)]
 pub struct Reporter {
-    /// The folder whose disk matters.
+    /// The state folder, whose disk is checked.
     pub state_dir: PathBuf,
     /// The time of day.
     pub clock: Clock,
@@ -80,7 +80,8 @@ impl Reporter {
             .map_or(String::new(), |(security, _)| security.identity().node_id.to_string())
     }
 
-    /// Looks at the machine and tries the ports of the other managers. Takes two seconds at most.
+    /// Builds this daemon's report: checks the machine and the ports of the other managers. Takes
+    /// two seconds at most.
     pub async fn report(&self, request: &DiagnosisReportRequest) -> DiagnosisReport {
         let raft = self.manager.as_ref().map(|manager| manager.raft.status());
         let others = self.others(raft.as_ref());
@@ -91,6 +92,7 @@ impl Reporter {
             self.engine.socket_mounts.report(),
             self.unnamed_tasks(request)
         );
+
         let backups = self.backups.get();
         let address = self.address.get();
         let mut report = DiagnosisReport {
@@ -118,6 +120,7 @@ impl Reporter {
             }),
             ..Default::default()
         };
+
         if let Some((security, key_file)) = &self.node {
             let (not_before, not_after) = key_file.credentials().validity();
             report.certificate_not_before = unix_seconds(not_before);
@@ -136,7 +139,8 @@ impl Reporter {
             report.leader_gap = manager.services.notifier.leader_gap();
             report.raft = Some(raft);
         }
-        // Last, because the asking manager compares it with its own time of receipt.
+
+        // Read the clock last, because the asking manager compares it with its own time of receipt.
         let now = self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
         report.clock_micros = i64::try_from(now.as_micros()).unwrap_or(i64::MAX);
         report

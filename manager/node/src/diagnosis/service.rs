@@ -22,7 +22,7 @@ impl DiagnosisService {
         DiagnosisService { reporter }
     }
 
-    /// Asks all managers, and says what is wrong. Takes some seconds at most.
+    /// Collects the reports of all managers, and returns the findings. Takes some seconds at most.
     pub async fn diagnose(&self, request: DiagnoseRequest) -> Result<DiagnoseResponse, Status> {
         let DiagnoseRequest { log_bytes_max, metrics } = request;
         let request = DiagnosisReportRequest { log_bytes_max, metrics, task_names: true };
@@ -35,19 +35,20 @@ impl DiagnosisService {
         self.decide(managers, answer).await
     }
 
-    /// The first problem that a diagnosis finds, by its object and its title.
+    /// Runs a diagnosis, and returns the object and title of its first problem.
     pub(crate) async fn first_problem(&self) -> Result<Option<String>, Status> {
         self.refresh().await;
         self.decide(collect(&self.reporter, &Default::default()).await, first_problem).await
     }
 
-    /// How each service is doing, with its sites.
+    /// Returns the health of each service, with its sites.
     pub(crate) async fn service_health(&self) -> Result<Vec<ServiceHealth>, Status> {
         let services = self.decide(Vec::new(), health_with_sites).await?;
         services.ok_or_else(|| Status::unavailable("this node is not a manager"))
     }
 
-    /// Has the managers and nodes of an idle swarm look at their disks and engines now.
+    /// Makes the managers and nodes check their disks and engines now, because their results may be
+    /// old in an idle swarm.
     async fn refresh(&self) {
         if let Some(manager) = &self.reporter.manager {
             tokio::join!(manager.raft.check_disks(), manager.services.reports.current_samples());
@@ -64,7 +65,7 @@ impl DiagnosisService {
         let samples =
             self.reporter.manager.as_ref().map(|manager| manager.services.reports.samples());
         let now = self.reporter.clock.now();
-        // It reads every task.
+        // The rules read every task, so they run on a blocking thread.
         let deciding = skep_host::spawn_blocking(move || {
             let facts = Facts {
                 now,

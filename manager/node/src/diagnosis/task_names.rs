@@ -18,7 +18,7 @@ use crate::engine::LocalEngine;
 /// The IDs of tasks, by the ID of the network in which their names are looked for.
 type Expected = BTreeMap<String, Vec<String>>;
 
-/// The tasks on the engine of this daemon that must have a name.
+/// Returns the tasks on this daemon's engine that must have a DNS name.
 pub fn expected(tables: &Tables, daemon_id: &str) -> Expected {
     let mut expected = Expected::new();
     let daemon = tables.get_text::<Node>(daemon_id);
@@ -42,7 +42,7 @@ fn has_names(network: &Network) -> bool {
     is_overlay && !is_ingress(network)
 }
 
-/// The IDs of the expected tasks that the engine does not list.
+/// Returns the IDs of the expected tasks that the engine does not list.
 pub async fn missing(engine: &dyn LocalEngine, expected: Expected) -> Vec<String> {
     let mut missing = Vec::new();
     for (network_id, task_ids) in expected {

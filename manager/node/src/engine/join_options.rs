@@ -26,9 +26,9 @@ pub struct EngineJoinOptions {
 /// The addresses of an engine that is in a swarm. It reads them only when it starts.
 #[derive(Clone, Debug, Default)]
 pub struct EngineAddresses {
-    /// The address by which other nodes reach it.
+    /// The address by which other nodes reach the engine.
     pub advertise_ip: Option<IpAddr>,
-    /// `None` if it listens on all IPv4 addresses.
+    /// The address that the engine listens on; `None` for all IPv4 addresses.
     pub listen_ip: Option<IpAddr>,
     /// The address for the traffic of overlay networks.
     pub data_path_ip: Option<IpAddr>,

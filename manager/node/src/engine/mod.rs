@@ -20,8 +20,8 @@ pub use self::{
 /// An engine that follows the daemon into its swarm and out of it.
 #[async_trait]
 pub trait LocalEngine: fmt::Debug + Send + Sync {
-    /// Whether the engine was found automatically and is in a swarm. A second swarm beside it is
-    /// then a mistake.
+    /// Returns whether the engine was found automatically and is in a swarm. Initializing a second
+    /// swarm beside it would then be a mistake.
     async fn rules_out_init(&self) -> bool;
 
     /// The addresses of the engine, if it is in a swarm and they can be read.
@@ -34,7 +34,7 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// does not say.
     async fn named_tasks(&self, network_id: &str) -> Option<BTreeSet<String>>;
 
-    /// Whether the engine says now that it runs a manager; `None` if it does not answer.
+    /// Asks the engine whether it runs a manager. Returns `None` if it does not answer.
     async fn is_manager(&self) -> Option<bool>;
 
     /// Sets how the engine joins the next swarm.
@@ -51,7 +51,8 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// changes when the engine is back.
     async fn begin_stop(&self) -> u64;
 
-    /// Why the engine is not paired, and what to do.
+    /// Explains why the engine is not paired, and what to do. Returns `None` if there is no
+    /// problem.
     fn problem(&self) -> Option<String>;
 
     /// Adds the engine's part of the daemon's status.
@@ -71,7 +72,7 @@ pub struct EngineHandle {
 }
 
 impl EngineHandle {
-    /// Gives the daemon its engine. Only the first call counts.
+    /// Gives the daemon its engine. Only the first call has an effect.
     pub fn set(&self, engine: Arc<dyn LocalEngine>) {
         self.engine.get_or_init(|| engine);
     }

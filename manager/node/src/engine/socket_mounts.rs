@@ -10,9 +10,10 @@ use tokio::{
 };
 use tracing::warn;
 
-/// A diagnosis report may take two seconds.
+/// How long a report waits for a new pass. A whole diagnosis report may take only two seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// On a slow machine every pass takes longer than that, so the last one counts for this time.
+/// How long the result of the last pass stays valid. On a slow machine every pass takes longer than
+/// `REPORT_TIMEOUT`.
 const PASS_AGE_MAX: Duration = Duration::from_secs(15);
 
 /// Requests reports from the loop. Cheap to clone.
@@ -31,8 +32,8 @@ struct Shared {
 }
 
 impl SocketMounts {
-    /// The result of a new pass; empty without an engine. After a timeout, the known containers
-    /// count as not current, unless a recent pass has switched them.
+    /// Requests a new pass and returns its result, which is empty without an engine. After a
+    /// timeout, the known containers count as not current, unless a recent pass has switched them.
     pub async fn report(&self) -> Vec<SocketMount> {
         let Shared { requested, answered, mounts, switched_at } = &*self.0;
         if requested.is_closed() {
@@ -48,7 +49,7 @@ impl SocketMounts {
         mounts
     }
 
-    /// The number of the last request. Only the loop may call this.
+    /// Subscribes to the number of the last request. Only the loop may call this.
     pub fn requests(&self) -> watch::Receiver<u64> {
         self.0.requested.subscribe()
     }

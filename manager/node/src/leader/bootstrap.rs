@@ -61,10 +61,12 @@ fn write_missing(
         tx.create(defaults::founder(context.node_id, context.availability, port))?;
         wrote = true;
     }
+
     skep_records::settings::reconcile(tx)?;
     wrote |= add_blacklist_expiry(tx)?;
     wrote |= keep_last_manager(tx, context)?;
     wrote |= mark_lost_managers(tx, context)?;
+
     for network in defaults::predefined_networks(rng) {
         let name = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         let name = name.map(|annotations| annotations.name.clone()).unwrap_or_default();
@@ -93,8 +95,8 @@ fn add_blacklist_expiry(tx: &mut Tx) -> Result<bool, StoreError> {
     Ok(true)
 }
 
-/// The only member of the raft group must be a manager, even if it was being demoted before the
-/// others were lost.
+/// Cancels the demotion of this node if it is the only member of the raft group, which happens when
+/// the others were lost during the demotion. Returns whether it wrote.
 fn keep_last_manager(tx: &mut Tx, context: &LeaderContext) -> Result<bool, StoreError> {
     if context.manager.group.members().len() != 1 {
         return Ok(false);

@@ -39,10 +39,10 @@ pub struct ClusterSeed {
     pub root_ca: RootCa,
     /// The unlock key, when managers are locked from the start.
     pub unlock_key: Option<bytes::Bytes>,
-    /// Pools that networks without a subnet are cut from; empty: SwarmKit's default.
+    /// Pools from which networks without a subnet are allocated; empty for SwarmKit's default.
     pub default_address_pool: Vec<String>,
-    /// Prefix length of a network cut from the pools; 0: SwarmKit's default, and a larger one for
-    /// the ingress network.
+    /// Prefix length of a network allocated from the pools. 0 selects SwarmKit's default, and a
+    /// larger subnet for the ingress network.
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them.
     pub data_path_port: u32,
@@ -54,7 +54,7 @@ pub struct ClusterSeed {
     pub heartbeat_period: Duration,
     /// Log entries between two snapshots.
     pub snapshot_interval: u64,
-    /// The raft group ticks as SwarmKit does.
+    /// Whether the raft group uses SwarmKit's timing.
     pub swarmkit_compatible: bool,
 }
 
@@ -68,7 +68,7 @@ fn named(name: &str, labels: &[(&str, &str)]) -> Option<Annotations> {
     Some(Annotations { name: name.to_owned(), labels, ..Default::default() })
 }
 
-/// The cluster object.
+/// Builds the cluster object of a new cluster.
 pub fn cluster(seed: &ClusterSeed) -> Cluster {
     let cleanup = ImageCleanup::ON.to_string();
     let mut labels = vec![(image_cleanup::LABEL, cleanup.as_str())];
@@ -79,6 +79,7 @@ pub fn cluster(seed: &ClusterSeed) -> Cluster {
         key: key.clone(),
         ..Default::default()
     });
+
     Cluster {
         id: seed.cluster_id.to_string(),
         spec: Some(ClusterSpec {
@@ -115,8 +116,8 @@ pub fn cluster(seed: &ClusterSeed) -> Cluster {
     }
 }
 
-/// The founder's own node object. Its role stays worker until the role manager has seen it, as in
-/// SwarmKit.
+/// Builds the node object of the manager that creates the cluster. Its role stays worker until the
+/// role manager has seen it, as in SwarmKit.
 pub fn founder(
     node_id: NodeId,
     availability: node_spec::Availability,
@@ -144,8 +145,8 @@ pub fn founder(
     }
 }
 
-/// The network that published ports come in by. Every node needs an address in it, so it is larger
-/// than others, unless the operator chose a size for all networks.
+/// Builds the ingress network, which routes published ports. Every node needs an address in it, so
+/// it is larger than others, unless the operator chose a size for all networks.
 pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
     let pools = DefaultPools::parse(&seed.default_address_pool, seed.subnet_size).ok();
     let pools = pools.filter(|_| seed.subnet_size == 0);
@@ -168,7 +169,7 @@ pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
     Network { id: NetworkId::random(rng).to_string(), spec: Some(spec), ..Default::default() }
 }
 
-/// The networks that every engine on Linux has.
+/// Builds the networks that every engine on Linux has.
 pub fn predefined_networks(rng: &mut impl RngCore) -> Vec<Network> {
     ["bridge", "host"]
         .map(|name| Network {
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_says_how_its_group_ticks() {
+    fn a_new_cluster_has_the_fast_timing_label_unless_swarmkit_compatible() {
         let label = |seed: &ClusterSeed| {
             let annotations = cluster(seed).spec.unwrap().annotations.unwrap();
             annotations.labels.get(TIMING_LABEL).cloned()
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn the_founder_is_an_accepted_manager_to_be() {
+    fn the_first_node_is_accepted_with_the_desired_role_manager() {
         let node = founder(NodeId::random(&mut rand::rng()), node_spec::Availability::Drain, 4790);
         assert_eq!(node.vxlanudp_port, 4790);
         let spec = node.spec.unwrap();

@@ -14,13 +14,13 @@ pub(super) struct Loop {
 }
 
 impl Loop {
-    /// A loop that shares one task with the other loops and the watchdog.
+    /// Creates a loop that shares one task with the other loops and the watchdog.
     pub fn new(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Loop {
         Loop { name, future: future.boxed() }
     }
 
-    /// A loop with its own task, for work that must not wait while the other loops go through all
-    /// objects.
+    /// Creates a loop with its own task, for work that must not wait while the other loops go
+    /// through all objects.
     pub fn spawned(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Loop {
         Loop::new(name, run_in_task(future.boxed()))
     }
@@ -35,7 +35,8 @@ impl Loop {
     }
 }
 
-/// The future is boxed, because the code of a task is compiled once for each type of future.
+/// Runs a future in its own task, and passes on its panic. The future is boxed, because the code of
+/// a task is compiled once for each type of future.
 async fn run_in_task(future: BoxFuture<'static, ()>) {
     let ended = AbortOnDropHandle::new(tokio::spawn(future)).await;
     if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {

@@ -8,8 +8,8 @@ use skep_rpc_node_calls::{logs, overlay_probes};
 use super::{LeaderContext, LeaderServices, lifecycle::Loop};
 use crate::backup::former_members;
 
-/// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
-/// arguments.
+/// Returns the loops of one leadership, one per line. A loop gets the time and random numbers only
+/// from its arguments.
 ///
 /// An optimized build compiles an `async fn` in the crate that polls it, with that crate's
 /// settings. So a large loop that need not be fast returns a `BoxFuture`.

@@ -15,7 +15,7 @@ use crate::{
     diagnosis::DiagnosisService,
 };
 
-/// The user and the source of what a window starts, in the audit log.
+/// The user and the source that the audit log shows for actions that a maintenance window starts.
 const AUDIT_USER: &str = "skep";
 const AUDIT_SOURCE: &str = "schedule";
 

@@ -98,14 +98,15 @@ pub struct LeaderServices {
     pub plugins: Plugins,
 }
 
-/// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
+/// Runs the control loops. Returns only if one of them returns, which is a bug; the result is that
+/// loop's name.
 pub async fn lead(context: LeaderContext) -> &'static str {
     bootstrap::run(&context).await;
     lifecycle::run(loops::all(&context)).await
 }
 
 impl LeaderServices {
-    /// The volumes of the nodes that are linked to this manager.
+    /// Returns access to the volumes of the nodes that are linked to this manager.
     pub fn volumes(&self, store: Store) -> skep_volumes::Volumes {
         skep_volumes::Volumes {
             store,
@@ -134,17 +135,20 @@ impl LeaderServices {
             metrics: DispatcherMetrics::default(),
             plugins: plugins.clone(),
         });
+
         let authority = authority::Authority::new(
             store.clone(),
             security.clone(),
             clock.clone(),
             random.clone(),
         );
+
         let reports = Reports::default();
         let links = Links::new(store.clone(), reports.clone(), stop.clone());
         let nodes = Arc::new(links.clone());
         let volumes =
             skep_volumes::Volumes { store: store.clone(), reports: reports.clone(), nodes };
+
         LeaderServices {
             https: skep_https::Https::new(store.clone(), clock.clone(), Arc::new(links.clone())),
             notifier: skep_notify::Notifier::new(store.clone(), group.clone(), clock.clone()),

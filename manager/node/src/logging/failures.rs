@@ -10,7 +10,7 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-/// The activities that keep failing, as a diagnosis reports them.
+/// Returns the activities that keep failing, in the form of a diagnosis report.
 pub fn current() -> Vec<RepeatedFailure> {
     let reported = failures::current().into_iter().map(|failing| RepeatedFailure {
         activity: failing.activity.id().to_owned(),

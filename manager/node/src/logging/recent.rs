@@ -40,17 +40,17 @@ impl Lines {
     }
 }
 
-/// The newest lines, of so many bytes at most.
+/// Returns the newest whole lines that fit in `bytes_max`.
 pub fn newest(bytes_max: usize) -> String {
     LINES.lock().newest(bytes_max)
 }
 
-/// Keeps what is written.
+/// A log writer that keeps the newest lines in memory.
 #[derive(Clone, Copy, Default)]
 pub struct RecentLines;
 
 impl io::Write for RecentLines {
-    /// The formatter writes each line at once.
+    /// Stores one line. The formatter writes each line in a single call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         LINES.lock().push(line);
         Ok(line.len())
@@ -69,7 +69,7 @@ impl MakeWriter<'_> for RecentLines {
     }
 }
 
-/// The line without the colours that a terminal gets.
+/// Removes the terminal's colour codes from a line.
 fn text(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line);
     let mut parts = line.split("\u{1b}[");

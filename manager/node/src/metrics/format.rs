@@ -1,5 +1,4 @@
-//! The two formats in which metrics are served: OpenMetrics, and the text format that was there
-//! before it.
+//! The two formats in which metrics are served: OpenMetrics, and the older Prometheus text format.
 
 use std::fmt::Write as _;
 
@@ -15,8 +14,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format for an `Accept` header. Text only for clients that prefer it explicitly; others
-    /// get OpenMetrics.
+    /// Chooses the format for an `Accept` header. Only clients that explicitly prefer the text
+    /// format get it; others get OpenMetrics.
     pub fn wanted(accept: Option<&str>) -> Format {
         let accept = accept.unwrap_or_default();
         let text = quality(accept, &["text/plain", "text/*"]);
@@ -24,7 +23,7 @@ impl Format {
         if text > open { Format::Text } else { Format::OpenMetrics }
     }
 
-    /// Its media type.
+    /// Returns the media type of this format.
     pub fn content_type(self) -> HeaderValue {
         HeaderValue::from_static(match self {
             Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -32,7 +31,7 @@ impl Format {
         })
     }
 
-    /// Converts from OpenMetrics.
+    /// Converts metrics that are encoded as OpenMetrics to this format.
     pub fn rewrite(self, encoded: String) -> String {
         match self {
             Format::OpenMetrics => encoded,
@@ -41,7 +40,8 @@ impl Format {
     }
 }
 
-/// The quality of the first of these media types in the header, in thousandths; 0 if there is none.
+/// Returns the `q` value of the first of these media types in the header, in thousandths; 0 if
+/// there is none.
 fn quality(accept: &str, kinds: &[&str]) -> u32 {
     let mut ranges = accept.split(',').map(|range| {
         let mut parts = range.split(';').map(str::trim);
@@ -53,8 +53,8 @@ fn quality(accept: &str, kinds: &[&str]) -> u32 {
     named.map_or(0, |(_, quality)| quality)
 }
 
-/// In the text format a family has the name of its samples, which OpenMetrics shortens, and there
-/// are fewer types.
+/// Converts OpenMetrics to the Prometheus text format. There a family has the full name of its
+/// samples, including the suffix that OpenMetrics leaves out, and there are fewer types.
 fn to_text(encoded: &str) -> String {
     let mut text = String::with_capacity(encoded.len());
     let mut help = None;
@@ -62,7 +62,7 @@ fn to_text(encoded: &str) -> String {
         let mut words = line.splitn(4, ' ');
         match (words.next(), words.next(), words.next(), words.next()) {
             (Some("#"), Some("EOF" | "UNIT"), ..) => {}
-            // The type, which decides about the name, comes after it.
+            // Hold the help text back: its name depends on the type, which is on the next line.
             (Some("#"), Some("HELP"), Some(_), said) => help = said,
             (Some("#"), Some("TYPE"), Some(name), Some(kind)) => {
                 let (ending, kind) = match kind {

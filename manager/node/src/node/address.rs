@@ -12,11 +12,11 @@ use tracing::{info, warn};
 
 use super::{NodeError, identity::NodeIdentity, join_group};
 
-/// Pause before a change of address that did not succeed is tried again.
+/// Delay before a failed change of address is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Whether the host of an address is a specific one. If not, the leader uses the address of the
-/// request.
+/// Returns whether the host of an address is specific, and not `0.0.0.0` or `[::]`. For an
+/// unspecified one, the leader uses the source address of the request.
 pub fn is_specific(addr: &str) -> bool {
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -42,18 +42,22 @@ pub async fn follow(
         let Ok(now) = status.wait_for(differs).await.map(|status| Arc::clone(&status)) else {
             return;
         };
+
         if !is_specific(advertise) {
-            // The group may learn a new address.
+            // No host is configured, so use the address that the group has stored, which may
+            // change.
             identity.set_addr(own_addr(&now).unwrap_or(advertise).to_owned());
             if status.changed().await.is_err() {
                 return;
             }
             continue;
         }
+
         let begins_to_lead = |status: &Arc<Status>| status.leads() && !now.leads();
         let announced = tokio::select! {
             announced = announce(raft, pool, &now, advertise) => announced,
-            // The others would forward the request to this manager's old address.
+            // Start over as the leader: the others would forward the request to this manager's old
+            // address.
             _ = status.wait_for(begins_to_lead) => continue,
         };
         match announced {
@@ -84,8 +88,8 @@ async fn announce(
         raft.join(own.node_id.clone(), advertise.to_owned()).await?;
         return Ok(());
     }
-    // Any of them passes it on. The leader may be unknown here just because it dials the old
-    // address.
+    // Any other member forwards the request to the leader. This manager may not know the leader,
+    // because the leader dials the old address.
     let others = status.members.members().filter(|member| member.raft_id != status.own);
     let others: Vec<_> = others.map(|member| member.addr.clone()).collect();
     ensure!(!others.is_empty(), "this manager does not lead yet");
@@ -98,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unspecified_host_is_no_address() {
+    fn an_address_with_an_unspecified_host_is_not_specific() {
         for (addr, expected) in [
             ("192.0.2.1:2377", true),
             ("manager:2377", true),

@@ -5,9 +5,9 @@
 //! stock manager can always join. When the last one has left, an operator can enable fast timing
 //! again.
 //!
-//! A new manager is a learner first, so that it cannot cost the group its quorum, if it and all
-//! others know learners. Before one is admitted that does not, the learners get their votes or are
-//! removed.
+//! A new manager joins as a learner, so that it cannot cost the group its quorum, provided that it
+//! and all other members support learners. Before a manager without that support is admitted, the
+//! existing learners become voters or are removed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,8 +28,8 @@ use tracing::info;
 
 use skep_control::raft_timing::{is_fast, slow_down};
 
-/// How long a manager that does not know learners waits for them to get their votes. Short enough
-/// for a stock manager, which gives up after 25 s.
+/// How long the join of a manager without support for learners waits for the existing ones to
+/// become voters. Short enough for a stock manager, which gives up after 25 s.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a stock manager may take to report its version.
@@ -37,7 +37,7 @@ const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The raft node as other managers reach it.
+/// Wraps the raft node for the raft services, and prepares the group before each join.
 #[derive(Clone)]
 pub struct Admission {
     raft: NodeHandle,
@@ -46,7 +46,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// For this raft node and the cluster's objects; `pool` is the way to a joiner.
+    /// Creates the admission for this raft node and store. `pool` is used to query joiners.
     pub fn new(raft: NodeHandle, store: Store, pool: ChannelPool) -> Admission {
         Admission { raft, store, pool }
     }
@@ -60,6 +60,7 @@ impl Admission {
         if !matches!(manager_kind(&self.pool, addr).await, Ok(ManagerKind::Stock)) {
             return Ok(());
         }
+
         // It reports its version in a session, which it opens while it joins.
         let (_, mut nodes) = self.store.watch(Selector::kinds(&[Kind::Node]));
         let described = || {
@@ -68,6 +69,7 @@ impl Admission {
         };
         let reported = async { while described().is_none() && nodes.next().await.is_ok() {} };
         let _ = tokio::time::timeout(DESCRIPTION_TIMEOUT, reported).await;
+
         let node = described().ok_or_else(|| {
             Status::failed_precondition(
                 "the swarm has cluster volumes, and this engine has not reported whether it can \
@@ -77,7 +79,7 @@ impl Admission {
         check_manager(&node).map_err(|old| Status::failed_precondition(old.to_string()))
     }
 
-    /// Makes the group one that the manager at `addr` can be a member of.
+    /// Prepares the group for the manager at `addr`, if that is a stock manager.
     async fn prepare_group(&self, addr: &str) -> Result<(), MembershipError> {
         let (is_fast, had_undated) = {
             let view = self.store.view();
@@ -86,6 +88,7 @@ impl Admission {
                 .flat_map(|cluster| cluster.blacklisted_certificates.values());
             (is_fast(&view), blacklist.any(|entry| entry.expiry == Some(cluster::NEVER)))
         };
+
         // Only two things need a preparation: fast timing, and old log entries in which the
         // blacklist had an entry without an expiry. A stock manager supports neither.
         if !is_fast && !had_undated {
@@ -93,9 +96,10 @@ impl Admission {
         }
         match manager_kind(&self.pool, addr).await {
             Ok(ManagerKind::Stock) => {}
-            // One that cannot be reached is refused by the raft node, which calls it back as well.
+            // An unreachable joiner is refused later by the raft node, which dials it back as well.
             Ok(ManagerKind::Skep) | Err(_) => return Ok(()),
         }
+
         if had_undated {
             self.compact_log().await?;
         }
@@ -114,7 +118,7 @@ impl Admission {
         let applied = self.raft.status().applied_index;
         self.raft.take_snapshot().await;
         let compacted = async {
-            // Watchers are not woken by log positions.
+            // Poll, because a change of the log position does not wake status watchers.
             while self.raft.status().snapshot_index < applied {
                 tokio::time::sleep(COMPACTION_CHECK_INTERVAL).await;
             }
@@ -122,9 +126,9 @@ impl Admission {
         tokio::time::timeout(SETTLE_TIMEOUT, compacted).await.map_err(|_| MembershipError::TimedOut)
     }
 
-    /// Whether the manager at `addr` can be a learner. A member that does not answer is no obstacle
-    /// in a group that ticks fast: it is no stock manager then, and one of an earlier version
-    /// ignores learners when it is back.
+    /// Returns whether the manager at `addr` can join as a learner, which all members must support.
+    /// An unreachable member is no obstacle in a group with fast timing: it cannot be a stock
+    /// manager then, and an earlier version of Skep ignores learners when it is back.
     async fn can_learn(&self, addr: &str) -> bool {
         let status = self.raft.status();
         let is_peer = |member: &&Member| member.raft_id != status.own;
@@ -138,7 +142,7 @@ impl Admission {
         answers.into_iter().all(|answer| answer != Ok(false))
     }
 
-    /// Waits until all members vote, and removes those that do not in time.
+    /// Waits until all learners have become voters, and removes those that do not in time.
     async fn settle_learners(&self) -> Result<(), MembershipError> {
         let mut status = self.raft.watch_status();
         let all_vote = status.wait_for(|status| status.members.learners().len() == 0);
@@ -182,7 +186,7 @@ impl RaftPort for Admission {
         let this = self.clone();
         async move {
             this.prepare_group(&addr).await?;
-            // A voter only reports its address.
+            // A member that already votes is only reporting a new address.
             if is_voter(&this.raft.status().members, &node_id) {
                 return this.raft.join(node_id, addr).await;
             }

@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use super::{Manager, error::chain};
 
-/// Makes the agent of a node.
+/// Creates the agent of a node.
 pub fn agent(
     hostname: &str,
     hooks: IdentityHooks,
@@ -51,7 +51,7 @@ pub struct IdentityHooks {
     pub security: SecurityConfig,
     /// The folder with the root certificate.
     pub folder: CertificateFolder,
-    /// The loop that renews.
+    /// The handle of the certificate renewal loop.
     pub renewals: Renewals,
 }
 
@@ -106,8 +106,9 @@ impl Dial for AgentDial {
     }
 }
 
-/// Managers for certificate requests: this node's own while it runs one, else the known ones, else
-/// its own again by its address, which is how a lone manager asks for the unlock key.
+/// Chooses the manager for certificate requests. This node's own manager is preferred, through the
+/// control socket. Otherwise it is one of the known managers, or else the own one by its network
+/// address, which is how a single manager asks for the unlock key.
 pub struct RenewalManagers {
     /// The known managers.
     pub remotes: Arc<Remotes>,

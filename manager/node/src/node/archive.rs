@@ -28,8 +28,8 @@ use super::{NodeError, NodeFiles, chain};
 /// Archives the log with its keys, and prepares the node for a new one. Returns the folder; `None`
 /// without a log. Blocks on the disk.
 ///
-/// If there is an archived log already, it stays and this one is deleted: no operator had the node
-/// join since, so the new log has only what the others have.
+/// If there is an archived log already, it is kept and the current one is deleted. No operator has
+/// rejoined the node since, so the current log has only what the other managers have.
 pub fn archive(
     files: &NodeFiles,
     root: &RootCa,

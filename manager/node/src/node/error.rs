@@ -8,7 +8,7 @@ pub use skep_ca::error_text::chain;
 /// Why a node did not start, or a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The key on disk is sealed with the unlock key.
+    /// The key on disk is encrypted with the unlock key.
     #[error(
         "Swarm is encrypted and needs to be unlocked before it can be used. Use \"skep swarm unlock\" to unlock it."
     )]
@@ -19,7 +19,7 @@ pub enum NodeError {
          Please run this command on a manager node or promote the current node to a manager."
     )]
     NotManager,
-    /// A file of the state folder cannot be read or written, or makes no sense.
+    /// A file of the state folder cannot be read or written, or has invalid content.
     #[error("{path}: {reason}")]
     Files {
         /// The file or folder.
@@ -27,13 +27,13 @@ pub enum NodeError {
         /// The error, and what to do.
         reason: String,
     },
-    /// Keys, certificates or enrolment.
+    /// An operation on keys or certificates failed, or enrolment did.
     #[error("{0}")]
     Identity(String),
     /// The root certificate is not valid at this machine's date.
     #[error("{0}")]
     RootNotValidNow(String),
-    /// The remote listener.
+    /// The remote listener cannot be bound.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
         /// The listen address.
@@ -77,7 +77,7 @@ pub enum NodeError {
         /// What to check.
         hint: &'static str,
     },
-    /// The node ended while it was coming up.
+    /// The node stopped while it was starting.
     #[error("the node stopped while it was starting: {0}")]
     Ended(String),
     /// Leadership was not handed over.
@@ -98,7 +98,7 @@ pub enum NodeError {
     /// The raft group does not answer.
     #[error("{0}")]
     NoQuorum(String),
-    /// The cluster's objects are not here yet.
+    /// This manager has not received the cluster's objects yet.
     #[error("this manager has not yet received the swarm's state: try again")]
     NotReady,
 }

@@ -39,11 +39,11 @@ pub const FORMAT_VERSION: u32 = 1;
 
 /// Longest format or unlock key file that is read.
 const SMALL_FILE_LEN_MAX: u64 = 4096;
-/// What only SwarmKit's nodes have in their state folders; a Docker Engine keeps them in
+/// Files that only SwarmKit's nodes have in their state folders; a Docker Engine keeps them in
 /// `/var/lib/docker/swarm`.
 const SWARMKIT_FILES: &[&str] =
     &["docker-state.json", "worker/tasks.db", "raft/wal-v3-encrypted", "raft/snap-v3-encrypted"];
-/// How the folders begin that hold a log which was put back from an older copy.
+/// The name prefix of folders that archive a log which was restored from an older copy.
 const OLD_COPY: &str = "old-copy-";
 const AUTO_ENGINE: &str = "auto-engine";
 
@@ -63,39 +63,39 @@ fn failed(path: &Path, reason: impl Into<String>) -> NodeError {
 }
 
 impl NodeFiles {
-    /// The folder need not exist yet.
+    /// Refers to the state folder at this path, which need not exist yet.
     pub fn new(state: &Path) -> NodeFiles {
         NodeFiles { state: state.to_owned() }
     }
 
-    /// Root, certificate and key.
+    /// Returns the folder with the root certificate, the node's certificate and its key.
     pub fn certificates(&self) -> CertificateFolder {
         CertificateFolder::below(&self.state)
     }
 
-    /// The raft log and its snapshots.
+    /// Returns the folder of the raft log and its snapshots.
     pub fn raft(&self) -> PathBuf {
         self.state.join("raft")
     }
 
-    /// The folder itself.
+    /// Returns the path of the state folder.
     pub fn state(&self) -> &Path {
         &self.state
     }
 
-    /// A state folder with the log of a manager that was removed from its group.
+    /// Returns the folder that archives the log of a manager that was removed from its group.
     pub fn removed_manager(&self) -> PathBuf {
         self.state.join("removed-manager")
     }
 
-    /// A state folder, not there yet, for a log that is not the one that its manager had.
+    /// Returns an unused folder name for archiving a log that was restored from an older copy.
     pub fn next_old_copy(&self) -> PathBuf {
         let numbered = (1u32..).map(|number| self.state.join(format!("{OLD_COPY}{number}")));
         let mut free = numbered.skip_while(|folder| folder.exists());
         free.next().unwrap_or_else(|| self.state.join("old-copy"))
     }
 
-    /// All archived logs. Each contains the swarm's secrets.
+    /// Returns the folders of all archived logs. Each contains the swarm's secrets.
     pub fn archived_logs(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.state).into_iter().flatten().flatten();
         let removed_manager = self.removed_manager();
@@ -106,12 +106,12 @@ impl NodeFiles {
         entries.filter(is_archived).map(|entry| entry.path()).collect()
     }
 
-    /// The list of known managers.
+    /// Returns the path of the file that lists the known managers.
     pub fn remotes(&self) -> PathBuf {
         self.state.join("state.json")
     }
 
-    /// The port that the manager last listened on; `None` if the file is missing or damaged.
+    /// Reads the port that the manager last listened on; `None` if the file is missing or damaged.
     pub fn read_port(&self) -> Option<u16> {
         read_small(&self.port()).ok()?.trim().parse().ok().filter(|port| *port != 0)
     }
@@ -121,12 +121,13 @@ impl NodeFiles {
         self.write_line(self.port(), &port.to_string())
     }
 
-    /// The address that the node was told to listen on.
+    /// Reads the saved listen address.
     pub fn read_listen_ip(&self) -> Option<IpAddr> {
         read_small(&self.listen_ip()).ok()?.trim().parse().ok()
     }
 
-    /// Fails if that address was saved and cannot be read. The node must not open all addresses.
+    /// Fails if a listen address was saved and cannot be read. The node must not fall back to
+    /// listening on all addresses.
     pub fn check_listen_ip(&self) -> Result<(), NodeError> {
         if self.listen_ip().exists() && self.read_listen_ip().is_none() {
             return Err(failed(
@@ -137,7 +138,7 @@ impl NodeFiles {
         Ok(())
     }
 
-    /// Saves that address.
+    /// Saves the listen address.
     pub fn write_listen_ip(&self, ip: IpAddr) -> Result<(), NodeError> {
         self.write_line(self.listen_ip(), &ip.to_string())
     }
@@ -146,13 +147,13 @@ impl NodeFiles {
         self.state.join("listen-ip")
     }
 
-    /// The record of the advertised address. `None` if it is missing or damaged: the daemon then
-    /// writes a new one, with an address that it does not change by itself.
+    /// Reads the record of the advertised address. Returns `None` if it is missing or damaged. The
+    /// daemon then writes a new one, with an address that it does not change automatically.
     pub(crate) fn read_address(&self) -> Option<AddressRecord> {
         serde_json::from_str(&read_small(&self.address()).ok()?).ok()
     }
 
-    /// Replaces that record atomically, or deletes it.
+    /// Replaces the record of the advertised address atomically, or deletes it.
     pub(crate) fn write_address(&self, record: Option<&AddressRecord>) -> Result<(), NodeError> {
         let path = self.address();
         let Some(record) = record else { return remove(&path, fs::remove_file(&path)) };
@@ -174,7 +175,7 @@ impl NodeFiles {
         Some(address.trim().to_owned()).filter(|address| !address.is_empty())
     }
 
-    /// Saves that address, or deletes it.
+    /// Saves the address of the machine that this one is a clone of, or deletes it.
     pub(crate) fn write_original(&self, address: Option<&str>) -> Result<(), NodeError> {
         match address {
             Some(address) => self.write_line(self.original(), address),
@@ -186,17 +187,18 @@ impl NodeFiles {
         self.state.join("original")
     }
 
-    /// The record of the images that tasks have used. It stays when the node leaves.
+    /// Returns the path of the record of the images that tasks have used. It stays when the node
+    /// leaves.
     pub fn task_images(&self) -> PathBuf {
         self.state.join("task-images")
     }
 
-    /// The cache of restic. It can be deleted.
+    /// Returns the folder of restic's cache, which is safe to delete.
     pub fn restic_cache(&self) -> PathBuf {
         self.state.join("restic-cache")
     }
 
-    /// The images that a manager keeps.
+    /// Returns the folder of the images that a manager keeps.
     pub fn images(&self) -> PathBuf {
         self.state.join("images")
     }
@@ -230,7 +232,8 @@ impl NodeFiles {
         self.state.join(AUTO_ENGINE).exists()
     }
 
-    /// Creates the folder, checks its format and locks it. Held as long as the daemon runs.
+    /// Creates the folder, checks its format and locks it. The daemon holds the lock as long as it
+    /// runs.
     pub fn claim(&self) -> Result<FolderLock, NodeError> {
         self.check_not_swarmkit()?;
         DirBuilder::new().recursive(true).mode(0o700).create(&self.state).map_err(|error| {
@@ -241,6 +244,7 @@ impl NodeFiles {
                 _ => failed(&self.state, format!("cannot be created: {error}")),
             }
         })?;
+
         let path = self.state.join("lock");
         let file = OpenOptions::new()
             .create(true)
@@ -261,11 +265,13 @@ impl NodeFiles {
                 return Err(failed(&path, format!("cannot be locked: {error}")));
             }
         };
+
         self.check_format()?;
         Ok(FolderLock { _lock: lock })
     }
 
-    /// Nothing may be written beside the state of an engine: its key file looks like one of ours.
+    /// Fails if the folder holds the swarm state of a Docker Engine. Nothing may be written there,
+    /// because the engine's key file looks like one of Skep's.
     fn check_not_swarmkit(&self) -> Result<(), NodeError> {
         let found = SWARMKIT_FILES.iter().find(|name| self.state.join(name).exists());
         found.map_or(Ok(()), |name| {
@@ -310,7 +316,7 @@ impl NodeFiles {
         File::open(&self.state)?.sync_all()
     }
 
-    /// Whether a node's certificate is there.
+    /// Returns whether the folder holds a node, which is marked by its certificate.
     pub fn found(&self) -> Result<bool, NodeError> {
         let path = self.certificates().certificate();
         path.try_exists().map_err(|error| failed(&path, format!("cannot be looked for: {error}")))
@@ -332,8 +338,8 @@ impl NodeFiles {
         self.write_original(None)
     }
 
-    /// Whether there is a raft log. The lock and incomplete files do not count, nor does the
-    /// witness, which is created before the log.
+    /// Returns whether there is a raft log. The lock and incomplete files do not count, nor does
+    /// the witness, which is created before the log.
     pub fn has_raft_log(&self) -> Result<bool, NodeError> {
         let path = self.raft();
         let listed = |error| failed(&path, format!("cannot be listed: {error}"));
@@ -366,7 +372,7 @@ impl NodeFiles {
         written.map_err(|error| failed(path, format!("cannot be written: {error}")))
     }
 
-    /// Whether a manager asked for admission and never had a log.
+    /// Returns whether a manager has begun to join and has never had a log.
     pub fn is_joining(&self) -> Result<bool, NodeError> {
         let path = self.joining();
         let found = path.try_exists();
@@ -374,7 +380,7 @@ impl NodeFiles {
             && !self.has_raft_log()?)
     }
 
-    /// Ends the join: there is a log, or nothing to join.
+    /// Removes the marker of a join, once there is a log or the join is abandoned.
     pub fn end_join(&self) -> Result<(), NodeError> {
         remove(&self.joining(), fs::remove_file(self.joining()))
     }
@@ -444,7 +450,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_that_was_set_aside_can_be_deleted_and_nothing_else() {
+    async fn deleting_archived_logs_removes_all_of_them_and_keeps_the_current_log() {
         let folder = tempfile::tempdir().unwrap();
         let files = NodeFiles::new(folder.path());
         assert_eq!(files.archived_logs(), Vec::<PathBuf>::new());
@@ -460,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_whose_creation_was_interrupted_is_none() {
+    fn an_interrupted_log_creation_does_not_count_as_a_log() {
         let folder = tempfile::tempdir().unwrap();
         let files = NodeFiles::new(folder.path());
         files.begin_join().unwrap();

@@ -20,14 +20,14 @@ pub struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// For a node with this certificate, reached at `addr`.
+    /// Creates the identity of a node with this certificate and advertised address.
     pub fn new(security: SecurityConfig, addr: String) -> NodeIdentity {
         let generation = parking_lot::Mutex::new(security.watch());
         let current = ArcSwap::from_pointee(own(&security, &addr));
         NodeIdentity { security, addr: ArcSwap::from_pointee(addr), current, generation }
     }
 
-    /// The node is reached elsewhere from now on.
+    /// Changes the advertised address.
     pub fn set_addr(&self, addr: String) {
         self.current.store(Arc::new(own(&self.security, &addr)));
         self.addr.store(Arc::new(addr));
@@ -61,7 +61,7 @@ pub struct StoreBlacklist {
 }
 
 impl StoreBlacklist {
-    /// Over this store.
+    /// Creates a blacklist that reads from this store.
     pub fn new(store: Store) -> StoreBlacklist {
         StoreBlacklist { store }
     }
@@ -91,7 +91,7 @@ pub struct RaftLeader {
 }
 
 impl RaftLeader {
-    /// Over this node.
+    /// Creates a leader source that reads this raft node's status.
     pub fn new(raft: NodeHandle) -> RaftLeader {
         RaftLeader { raft, leaderless: parking_lot::Mutex::new(None) }
     }
@@ -132,7 +132,7 @@ impl LeaderRoute for RaftLeader {
         async move {
             let changed = status.wait_for(|status| seen(status) != before).await.is_ok();
             if !changed {
-                // The node has ended; its listeners are about to.
+                // The raft node has ended, and the listeners are about to stop.
                 std::future::pending::<()>().await;
             }
         }

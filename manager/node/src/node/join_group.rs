@@ -38,12 +38,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub struct JoinedGroup {
     /// This manager's raft id.
     pub raft_id: RaftId,
-    /// Everybody, this manager among them.
+    /// All members, including this manager.
     pub members: Vec<Member>,
 }
 
 impl JoinedGroup {
-    /// This manager's address in the group.
+    /// Returns this manager's address in the group, or `advertised` if the leader did not list it.
     pub fn own_addr(&self, advertised: &str) -> String {
         let own = self.members.iter().find(|member| member.raft_id == self.raft_id);
         own.map_or_else(|| advertised.to_owned(), |member| member.addr.clone())
@@ -79,9 +79,11 @@ async fn check_now(pool: &ChannelPool, remotes: &[String], own: &str) -> Result<
                 continue;
             }
         };
+
         if nodes.iter().any(|node| node.id == own && node.manager_status.is_some()) {
             return Ok(());
         }
+
         let managers: Vec<_> = nodes.iter().filter_map(|n| n.manager_status.as_ref()).collect();
         if let Some(leader) = managers.iter().find(|manager| manager.leader) {
             check_manager(pool, &leader.addr).await.map_err(|status| NodeError::Join {
@@ -89,10 +91,12 @@ async fn check_now(pool: &ChannelPool, remotes: &[String], own: &str) -> Result<
                 message: status.message().to_owned(),
             })?;
         }
+
         let reachable =
             managers.iter().filter(|m| m.leader || m.reachability() == Reachability::Reachable);
         return Ok(check_join(managers.len(), reachable.count())?);
     }
+
     let Some((remote, status)) = last else { return Ok(()) };
     Err(refused(remote, &status))
 }

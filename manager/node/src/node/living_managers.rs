@@ -1,4 +1,4 @@
-//! Looks whether managers of a swarm still work before the swarm is restored from a backup.
+//! Checks whether managers of a swarm still run, before the swarm is restored from a backup.
 
 use std::{
     sync::Arc,
@@ -32,6 +32,7 @@ pub async fn refuse_if_alive(
         let alone = tokio::time::timeout(ANSWER_TIMEOUT, last_index(&pool, &member.addr));
         async move { (&member.addr, tokio::join!(looking, alone)) }
     });
+
     for (addr, (answer, last_index)) in join_all(answers).await {
         let found = match answer {
             Ok(Ok(newest)) => newer(newest, facts),
@@ -58,8 +59,8 @@ pub async fn refuse_if_alive(
     Ok(())
 }
 
-/// The version and the time of the newest of some objects. Tasks are not asked for: there may be
-/// many.
+/// Returns the version and the time of the newest change to a node, a service or the cluster. Tasks
+/// are not fetched, because there may be many.
 async fn newest_change(pool: &ChannelPool, addr: &str) -> Result<(u64, i64), Status> {
     let (mut control, nodes) = leader_control(pool, addr).await?;
     let clusters = control.list_clusters(ListClustersRequest::default()).await?.into_inner();
@@ -74,7 +75,7 @@ async fn newest_change(pool: &ChannelPool, addr: &str) -> Result<(u64, i64), Sta
     Ok(newest.max().unwrap_or_default())
 }
 
-/// The end of a manager's log.
+/// Asks a manager for the last index of its raft log.
 async fn last_index(pool: &ChannelPool, addr: &str) -> Option<u64> {
     let report = DiagnosisClient::new(pool.get(addr).ok()?)
         .get_report(DiagnosisReportRequest::default())
@@ -103,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_newer_is_named() {
+    fn the_refusal_names_changes_that_are_newer_than_the_backup() {
         let facts = BackupFacts { created_at: 60, raft_index: 7, ..BackupFacts::default() };
         let backup = "the backup is of 1970-01-01T00:01:00Z (index 7)";
         let text = newer((9, 120), &facts);

@@ -1,5 +1,5 @@
 //! Autolock on one manager: its key file follows the cluster's unlock key, and the raft log's key
-//! is changed when it has lain on the disk in clear.
+//! is rotated if it has been stored unencrypted.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{NodeError, chain};
 
-/// The keyring of the node's raft log. Creates the keys if there are none.
+/// Returns the keyring of the node's raft log. Creates the keys if there are none.
 pub async fn keyring(key_file: &KeyFile) -> Result<Keyring, NodeError> {
     let file = key_file.clone();
     let keys = blocking(move || match file.data_keys() {
@@ -35,7 +35,7 @@ pub async fn keyring(key_file: &KeyFile) -> Result<Keyring, NodeError> {
     })
 }
 
-/// The ring that a key file's data keys make.
+/// Converts a key file's data keys to a keyring. Returns `None` if a key has the wrong length.
 fn ring(keys: &DataKeys) -> Option<Keyring> {
     let key = |secret: &skep_ca::Secret| {
         let bytes: [u8; 32] = secret.expose().try_into().ok()?;
@@ -45,7 +45,7 @@ fn ring(keys: &DataKeys) -> Option<Keyring> {
     Some(Keyring { current: key(&keys.current)?, older })
 }
 
-/// The key-encryption key that the cluster object asks for.
+/// Returns the key-encryption key that the cluster object prescribes.
 pub fn wanted(cluster: &Cluster) -> Kek {
     let key = unlock_key(cluster);
     let raw = key.map(|key| &key.key).filter(|key: &&Bytes| !key.is_empty());
@@ -56,7 +56,7 @@ pub fn wanted(cluster: &Cluster) -> Kek {
     }
 }
 
-/// Follows the cluster object.
+/// Keeps the key file encrypted with the cluster's current unlock key. Never returns.
 pub async fn follow(store: &Store, raft: &NodeHandle, key_file: &KeyFile) {
     loop {
         let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Cluster]));
@@ -92,7 +92,7 @@ async fn apply(tables: &Tables, raft: &NodeHandle, key_file: &KeyFile) {
     }
 }
 
-/// Brings a new key for the raft log in, and lets the old one go once nothing on disk needs it.
+/// Rotates the key of the raft log, and drops the old key once nothing on disk needs it.
 async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
     let Some(next) = key_file.data_keys().and_then(|keys| keys.rotated()) else {
         error!("the raft log has too many keys already; the next snapshot lets old ones go");
@@ -102,7 +102,8 @@ async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
         error!("the key file's data keys have an unexpected length");
         return;
     };
-    // Durable before anything is sealed with it.
+
+    // The new key must be on disk before anything is encrypted with it.
     let (file, keys) = (key_file.clone(), next.clone());
     match blocking(move || file.set_data_keys(Some(keys))).await {
         Ok(Ok(())) => {}
@@ -112,6 +113,7 @@ async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
         }
         Err(error) => return error!(%error, "storing the new key of the raft log failed"),
     }
+
     let current = ring.current.id();
     if let Err(error) = raft.rotate_keys(ring).await {
         return error!(%error, "cannot encrypt the raft log with its new key");
@@ -122,6 +124,7 @@ async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
         // The node has stopped. Its next start finds both keys and continues.
         return;
     }
+
     let only = DataKeys { older: Vec::new(), ..next };
     let file = key_file.clone();
     match blocking(move || file.set_data_keys(Some(only))).await {

@@ -36,7 +36,7 @@ pub struct RaftProposer {
 }
 
 impl RaftProposer {
-    /// Names the raft node; the first call counts.
+    /// Sets the raft node. Only the first call has an effect.
     pub fn connect(&self, raft: NodeHandle) {
         let _ = self.raft.set(raft);
     }
@@ -54,7 +54,7 @@ impl Proposer for RaftProposer {
     }
 }
 
-/// Raft's reason in the store's words.
+/// Converts raft's reason for refusing a proposal to the store's type.
 pub fn refusal(why: Refusal) -> skep_store::Refusal {
     match why {
         Refusal::NotLeader => skep_store::Refusal::NotLeader,
@@ -66,7 +66,8 @@ pub fn refusal(why: Refusal) -> skep_store::Refusal {
 }
 
 impl Machine {
-    /// A state machine over this store, which proposes through `proposer`.
+    /// Creates a state machine over this store, which proposes through `proposer`. Also returns a
+    /// receiver for changes of leadership.
     pub fn new(
         store: Store,
         proposer: Arc<dyn Proposer>,
@@ -122,7 +123,7 @@ impl StateMachine for Machine {
 /// the status of a member there.
 const LEARNER: &str = "learner";
 
-/// The membership as snapshots hold it.
+/// Converts the membership to the form that snapshots store.
 pub fn membership_to_wire(membership: &Membership) -> ClusterSnapshot {
     let member = |member: &Member| RaftMember {
         raft_id: member.raft_id.0,

@@ -75,13 +75,13 @@ pub struct ManagerConfig {
     /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills
     /// it in.
     pub advertise: String,
-    /// Whether a founder is offered tasks.
+    /// The availability of this node, if it creates the cluster.
     pub availability: skep_proto::swarmkit::node_spec::Availability,
 }
 
 /// How a manager starts.
 pub enum ManagerStart {
-    /// Founds the cluster.
+    /// Create a new cluster.
     Found(Box<ClusterSeed>),
     /// Join the raft group through one of these managers.
     Join(Vec<String>),
@@ -160,7 +160,7 @@ impl ManagerTask {
         }
     }
 
-    /// Asks it to hand over and stop.
+    /// Asks the manager to hand leadership over and stop.
     pub fn stop(&self) {
         self.stop.cancel();
     }
@@ -173,8 +173,8 @@ impl Drop for ManagerTask {
 }
 
 impl Manager {
-    /// Brings a manager up: listens, gets into the raft group, and serves. Returns when the raft
-    /// node runs; see [`ready`](Self::ready) for when the cluster's objects are here.
+    /// Starts a manager: it listens, enters the raft group, and serves. Returns when the raft node
+    /// runs; [`ready`](Self::ready) waits for the cluster's objects.
     pub async fn start(
         config: ManagerConfig,
         start: ManagerStart,
@@ -195,6 +195,7 @@ impl Manager {
             advertise,
             availability,
         } = config;
+
         let node_id = security.identity().node_id;
         let state_dir = raft_dir.parent().unwrap_or(&raft_dir).to_owned();
         let reporter = Reporter {
@@ -207,9 +208,11 @@ impl Manager {
             backups,
             address,
         };
+
         let frontend =
             Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;
         let Frontend { pool, advertise, process, .. } = &frontend;
+
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
         let entering = async {
             let log = open_log(&raft_dir, &keyring, joins).await?;
@@ -225,13 +228,14 @@ impl Manager {
                 return Err(error);
             }
         };
+
         let started =
             frontend.serve(running, seed, initial_members, key_file, availability, stop.clone());
         guard.disarm();
         Ok(started)
     }
 
-    /// Waits until the cluster's objects are here, and on this manager's disk.
+    /// Waits until this manager has the cluster's objects, and they are on its disk.
     pub async fn ready(&self, founder: bool) -> Result<(), NodeError> {
         let (limit, what, hint) = if founder {
             (INIT_TIMEOUT, "the first write of the new swarm", "see the daemon's log")
@@ -242,6 +246,7 @@ impl Manager {
                 "check that the other managers can reach this one at the address it advertises",
             )
         };
+
         let arrives = async {
             // Nothing counts as applied before the snapshot that a joiner got is durable. A learner
             // gets its vote as soon as it has caught up.
@@ -252,6 +257,7 @@ impl Manager {
                 // The node has ended: its reason is waited for below.
                 std::future::pending::<()>().await;
             }
+
             let kinds = [skep_store::Kind::Cluster];
             loop {
                 let (view, mut watcher) = self.store.watch(skep_store::Selector::kinds(&kinds));
@@ -259,11 +265,12 @@ impl Manager {
                     return;
                 }
                 drop(view);
-                // After an error there were too many changes at once: one looks for oneself as
-                // well.
+                // An error means that there were too many changes at once. The next view covers
+                // that too.
                 let _ = watcher.next().await;
             }
         };
+
         tokio::select! {
             result = tokio::time::timeout(limit, arrives) => {
                 result.map_err(|_| NodeError::TimedOut { what, seconds: limit.as_secs(), hint })
@@ -282,14 +289,14 @@ impl Manager {
         self.local.clone()
     }
 
-    /// The Control service, if this manager leads. It does not authorize callers: use it in direct
-    /// calls.
+    /// Returns the Control service, if this manager leads. It does not authorize callers: use it in
+    /// direct calls.
     pub fn leading_control(&self) -> Option<Arc<ControlService>> {
         self.leads().then(|| self.control.clone())
     }
 
-    /// Finds objects in this manager's own store, once that has every acknowledged write. It does
-    /// not authorize callers either.
+    /// Returns a Control service that reads from this manager's own store, once that has every
+    /// acknowledged write. It does not authorize callers.
     pub fn objects(&self) -> Arc<ControlService> {
         self.control.clone()
     }
@@ -300,7 +307,7 @@ impl Manager {
         self.stale_control.clone()
     }
 
-    /// Backups of the swarm as this manager has it.
+    /// Returns the source for backups of this manager's copy of the swarm's state.
     pub fn backups(&self) -> &BackupSource {
         &self.backups
     }
@@ -320,7 +327,7 @@ impl Manager {
         self.gossip_port.borrow().clone()
     }
 
-    /// Diagnoses the swarm from here.
+    /// Returns the service that diagnoses the swarm from this manager.
     pub fn diagnosis(&self) -> &DiagnosisService {
         &self.diagnosis
     }
@@ -330,7 +337,7 @@ impl Manager {
         &self.services
     }
 
-    /// What authorizes and audits the calls of clients.
+    /// Returns the access control that authorizes and audits the calls of clients.
     pub fn access(&self) -> &Arc<Access> {
         &self.access
     }
@@ -365,7 +372,7 @@ impl Manager {
         self.raft.status().leader.is_some()
     }
 
-    /// Why this manager has no leader, if other members refuse it whatever is tried again.
+    /// Explains why this manager has no leader, if other members refuse it permanently.
     pub fn refusal(&self) -> Option<String> {
         if self.has_leader() {
             return None;
@@ -400,12 +407,12 @@ impl Manager {
         }
     }
 
-    /// What tells this manager from a clone of it.
+    /// Returns the identity of this process, which distinguishes the manager from a clone of it.
     pub fn process(&self) -> &ManagerProcess {
         &self.process
     }
 
-    /// Where the other members of the group are reached.
+    /// Returns the addresses of the other members of the group.
     pub fn other_managers(&self) -> Vec<String> {
         let status = self.raft.status();
         if status.members.is_empty() {
@@ -421,7 +428,7 @@ impl Manager {
         status.members.get(status.own).map(|member| member.addr.clone())
     }
 
-    /// How many calls of other nodes it has refused since its start.
+    /// Returns how many calls of other nodes this manager has refused since its start.
     pub fn refused_calls(&self) -> u64 {
         self.refused_calls.count()
     }
@@ -450,11 +457,13 @@ impl Manager {
         if let Some(StopReason::Removed) = self.raft.stopped().now_or_never() {
             return true;
         }
+
         let status = self.raft.status();
         let others = self.other_managers();
         if others.is_empty() {
             return true;
         }
+
         let leaving = async {
             if self.leads() {
                 self.raft.transfer(None).await?;

@@ -34,7 +34,8 @@ impl PortBinder<'_> {
         self.bind(self.files.read_port().unwrap_or(MANAGER_PORT), None).await
     }
 
-    /// For a manager that joins the raft group, and tells the others its address.
+    /// Binds the port of a manager that joins the raft group. It tells the others its address, so
+    /// it may use the fallback port.
     pub async fn for_join(&self) -> Result<Remote, NodeError> {
         let advertised = self.config.advertise.as_ref().and_then(|addr| addr.port);
         // Any other advertised port would lead to the program that has the default port.
@@ -43,8 +44,8 @@ impl PortBinder<'_> {
         self.bind(port, (may_fall_back && port == MANAGER_PORT).then_some(FALLBACK_PORT)).await
     }
 
-    /// For a member of the raft group, which the others reach at `known`. Also returns whether the
-    /// port has changed.
+    /// Binds the port of a member of the raft group, which the others reach at `known`. Also
+    /// returns whether the port has changed.
     pub async fn for_restart(&self, known: Option<&Address>) -> Result<(Remote, bool), NodeError> {
         self.wait_for_saved_ip().await;
         let previous = match (self.files.read_port(), known) {
@@ -74,7 +75,8 @@ impl PortBinder<'_> {
         Ok((remote, true))
     }
 
-    /// At boot, the interface of a VPN may get its address after the daemon has started.
+    /// Waits until the machine has the saved listen address. At boot, the interface of a VPN may
+    /// get its address after the daemon has started.
     async fn wait_for_saved_ip(&self) {
         let saved = self.files.read_listen_ip().filter(|_| self.config.listen.is_none());
         let Some(ip) = saved else { return };
@@ -116,7 +118,8 @@ impl PortBinder<'_> {
     }
 }
 
-/// The port of the former manager on this machine, where the nodes of a restored swarm look for it.
+/// Returns the port of the former manager on this machine, where the nodes of a restored swarm look
+/// for it.
 pub async fn former_port(config: &Config, members: &[RaftMember]) -> Option<u16> {
     if config.listen.is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! The raft group in the words of an operator, and `skep.v1.RaftAdmin`.
+//! `skep.v1.RaftAdmin`: the status of the raft group for operators, and leadership transfers.
 
 use std::time::Duration;
 
@@ -20,10 +20,11 @@ use tonic::{Request, Response, Status};
 
 use super::NodeError;
 
-/// How long a follower waits for what only the leader knows. Its own view of the group must not
-/// wait for long.
+/// How long a follower waits for the part of the status that only the leader knows. It is short, so
+/// that the follower's own view is not delayed for long.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A follower whose disk hangs is unreachable after an election timeout.
+/// How long a disk check is awaited. A follower whose disk hangs counts as unreachable after an
+/// election timeout.
 const DISK_CHECK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Serves `skep.v1.RaftAdmin` on one manager.
@@ -36,13 +37,14 @@ pub struct RaftAdminService {
 }
 
 impl RaftAdminService {
-    /// Over this raft node and this store; `pool` is the way to the other managers.
+    /// Creates the service for this raft node and store. `pool` is used to call the other managers.
     pub fn new(raft: NodeHandle, store: Store, pool: ChannelPool) -> RaftAdminService {
         RaftAdminService { raft, store, pool, asks_leader: false }
     }
 
-    /// The service for operators, which asks the leader for what only that knows. The one for other
-    /// managers does not: two that take each other for the leader would ask for ever.
+    /// Returns the variant of the service for operators, which asks the leader for the rest of the
+    /// status. The variant for other managers does not: two that each consider the other the leader
+    /// would ask each other for ever.
     pub fn for_operators(&self) -> RaftAdminService {
         RaftAdminService { asks_leader: true, ..self.clone() }
     }
@@ -52,15 +54,16 @@ impl RaftAdminService {
         describe(&self.raft.status(), &self.store.view())
     }
 
-    /// Call it before [`status`](Self::status) if an operator asks, so that the leader of an idle
-    /// group counts no member whose disk hangs.
+    /// Checks the disks of the members. Call it before [`status`](Self::status) if an operator
+    /// asks, so that the leader of an idle group does not count a member whose disk hangs as
+    /// healthy.
     pub async fn check_disks(&self) {
         // A leader whose own disk hangs steps down a little later.
         let _ = tokio::time::timeout(DISK_CHECK_TIMEOUT, self.raft.check_disks()).await;
     }
 
-    /// Adds what only the leader knows: who is silent, and how many managers may fail. Without an
-    /// answer it stays unknown.
+    /// Adds what only the leader knows: which members are unreachable, and how many may fail.
+    /// Leaves the status unchanged if the leader does not answer.
     async fn ask_leader(&self, status: &mut GetRaftStatusResponse) {
         let leader = status.members.iter().find(|member| member.leader);
         let leader = leader.filter(|leader| leader.raft_id != status.raft_id);
@@ -103,13 +106,14 @@ impl RaftAdminService {
     }
 }
 
-/// A member by node id, unique prefix of one, host name or raft id in hexadecimal.
+/// Finds a member by node ID, unique prefix of one, host name, or raft ID in hexadecimal.
 fn find_member(status: &RaftStatus, tables: &Tables, target: &str) -> Result<RaftId, NodeError> {
     let hostname = |node_id: &str| hostname(tables, node_id);
     // Clients know a paired manager by the ID of its engine.
     let is_member = status.members.members().any(|member| member.node_id == target);
     let engine = tables.get_text::<NodeObject>(target).filter(|_| !is_member);
     let target = engine.and_then(|node| label(node, DAEMON_LABEL)).unwrap_or(target);
+
     let exact: Vec<_> = status
         .members
         .members()
@@ -124,6 +128,7 @@ fn find_member(status: &RaftStatus, tables: &Tables, target: &str) -> Result<Raf
     } else {
         exact
     };
+
     match found[..] {
         [member] => Ok(member.raft_id),
         [] => Err(NodeError::NotFound(format!(
@@ -154,6 +159,7 @@ fn describe(status: &RaftStatus, tables: &Tables) -> GetRaftStatusResponse {
             None => 0,
         };
         let known = leads && (own || progress.is_some());
+
         RaftPeer {
             raft_id: member.raft_id.0,
             node_id: member.node_id.clone(),
@@ -180,6 +186,7 @@ fn describe(status: &RaftStatus, tables: &Tables) -> GetRaftStatusResponse {
             unreachable_seconds: silent_for,
         }
     };
+
     GetRaftStatusResponse {
         raft_id: status.own.0,
         leader_raft_id: status.leader.map_or(0, |leader| leader.0),

@@ -1,4 +1,4 @@
-//! The raft node in the words of the services and control loops.
+//! Implements `RaftGroup` for the raft node, which is how services and control loops use it.
 
 use std::time::Duration;
 
@@ -25,13 +25,13 @@ pub struct RaftGroupHandle {
 }
 
 impl RaftGroupHandle {
-    /// Over this node; `pool` is the way to the other managers.
+    /// Wraps this raft node. `pool` is used to call the other managers.
     pub fn new(raft: NodeHandle, pool: ChannelPool) -> RaftGroupHandle {
         RaftGroupHandle { raft, pool }
     }
 }
 
-/// Why the raft node refused a change of its members.
+/// Converts the raft node's error for a membership change.
 fn refusal(error: MembershipError) -> RaftGroupError {
     match error {
         MembershipError::NotLeader => RaftGroupError::NotLeader,

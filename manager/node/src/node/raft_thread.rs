@@ -16,14 +16,16 @@ pub struct RaftThread {
 }
 
 impl RaftThread {
-    /// Starts the thread. A simulated machine has only one, which is shared.
+    /// Starts the thread. On a simulated machine, which has only one thread, uses the current
+    /// runtime.
     pub async fn start() -> io::Result<RaftThread> {
         let (running, dropped) = oneshot::channel();
         if skep_host::simulated::current().is_some() {
             return Ok(RaftThread { runtime: Handle::current(), _running: running });
         }
         let (started, runtime) = oneshot::channel();
-        // A runtime may be dropped only outside of other ones, so it is made here too.
+        // A runtime may only be dropped outside of other runtimes, so it is created on the new
+        // thread.
         let run = move || match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
                 let _ = started.send(Ok(runtime.handle().clone()));

@@ -25,7 +25,7 @@ use tower::{Service, ServiceExt as _};
 use super::{identity::RaftLeader, raft_thread::RaftThread};
 use crate::access::port::UserPort;
 
-/// Services that are not there from the start.
+/// The services of the remote listener. All but Health are added once the raft node runs.
 #[derive(Clone)]
 pub struct DeferredServices {
     health: HealthServer<Health>,
@@ -33,12 +33,12 @@ pub struct DeferredServices {
 }
 
 impl DeferredServices {
-    /// Only Health for now.
+    /// Creates the set with only the health service.
     pub fn new(health: &Health) -> DeferredServices {
         DeferredServices { health: health.service(), services: Arc::default() }
     }
 
-    /// From now on these answer too; the first call counts.
+    /// Adds the remaining services. Only the first call has an effect.
     pub fn complete(&self, services: Routes) {
         let _ = self.services.set(services);
     }
@@ -76,7 +76,7 @@ pub struct DeferredLeader {
 }
 
 impl DeferredLeader {
-    /// Sets the source; the first call counts.
+    /// Sets the source of the leader. Only the first call has an effect.
     pub fn complete(&self, leader: RaftLeader) {
         let _ = self.leader.set(leader);
         self.known.notify_waiters();

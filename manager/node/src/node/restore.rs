@@ -81,6 +81,8 @@ pub async fn write_state(
     let (cluster, members) = found.ok_or_else(|| unusable("it has no cluster".to_owned()))?;
     let cluster_id: ClusterId =
         cluster.id.parse().map_err(|_| unusable("the cluster has no valid ID".to_owned()))?;
+
+    // Issue this manager's certificate with the CA key from the backup.
     let now = clock.now();
     let stored = cluster.root_ca.clone().unwrap_or_default();
     let root = RootCa::from_cluster(&stored, now).map_err(|error| unusable(chain(&error)))?;
@@ -93,21 +95,25 @@ pub async fn write_state(
     }
     let Issued { identity, credentials } = issue(&root, cluster_id, lifetime(&cluster), now)?;
     let root = root.without_signer();
+
     if !force {
         let security = SecurityConfig::new(root.clone(), credentials.clone(), clock.clone())
             .map_err(|error| NodeError::Identity(error.to_string()))?;
         refuse_if_alive(&security, &facts, &members.members).await?;
     }
+
     let former_port = super::port::former_port(config, &members.members).await;
     if let Some(port) = former_port {
         files.write_port(port)?;
     }
+
     let kek = lock::wanted(&cluster);
     let unlock_key = kek.key.clone();
     let own = Member {
         raft_id: new_raft_id(&members),
         node_id: identity.node_id.to_string(),
-        // The manager corrects it when it listens, but a joiner begins with this one.
+        // The manager corrects this address once it listens, but a joiner starts with the one in
+        // the snapshot.
         addr: {
             let port = former_port.unwrap_or(config.listen_or_default().port());
             let configured =
@@ -115,6 +121,8 @@ pub async fn write_state(
             configured.unwrap_or_else(|| format!("{}:{port}", host.unwrap_or_default()))
         },
     };
+
+    // Write everything to a separate folder, and move it into place at the end.
     let folder = files.new_restoring()?;
     let certificates = folder.certificates();
     let key_file = blocking(move || {
@@ -124,6 +132,7 @@ pub async fn write_state(
     })
     .await?;
     let keyring = lock::keyring(&key_file).await?;
+
     let node = {
         let mut node =
             defaults::founder(identity.node_id, config.availability, cluster.vxlanudp_port);
@@ -156,8 +165,9 @@ pub async fn rehearse(
     let folder = NodeFiles::new(&config.state_dir).rehearsal();
     remove(&folder)?;
     let files = NodeFiles::new(&folder);
-    // With a listen address no port is tried, and with `force` no manager is asked.
+    // A listen address prevents probing for ports, and `force` prevents calls to managers.
     let config = Config { listen: Some(config.listen_or_default()), ..config.clone() };
+
     let rehearsed = async {
         let unlock_key = write_state(
             RestorePlan { facts, content, force: true },
@@ -179,6 +189,7 @@ pub async fn rehearse(
         let keyring = lock::keyring(&blocking(opening).await?).await?;
         blocking(move || load(&files.raft(), &keyring)).await
     };
+
     let rehearsed = rehearsed.await;
     remove(&folder).and(rehearsed)
 }
@@ -193,8 +204,9 @@ fn load(folder: &std::path::Path, keyring: &Keyring) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// The swarm with `own` as its only manager. Former members are not listed as removed: one that
-/// still runs would be told so when it sends a message here, and would give up its newer log.
+/// Rewrites the cluster and its membership so that `own` is the only manager. Former members are
+/// not listed as removed: one that still runs would be told so when it sends a message here, and
+/// would give up its newer log.
 fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, ClusterSnapshot) {
     let mut former = former_members(&cluster);
     former.extend(old.members.iter().map(FormerMember::new));
@@ -211,7 +223,7 @@ fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, 
     (cluster, ClusterSnapshot { members: vec![member], removed: old.removed })
 }
 
-/// A raft id that was never used.
+/// Returns a random raft ID that no current or removed member has.
 fn new_raft_id(members: &ClusterSnapshot) -> RaftId {
     let mut rng = StdRng::from_os_rng();
     loop {
@@ -248,7 +260,8 @@ fn write_log(
     Ok(written?)
 }
 
-/// The lifetime of node certificates. An invalid value counts as zero, which selects the default.
+/// Returns the lifetime of node certificates. An invalid value counts as zero, which selects the
+/// default.
 fn lifetime(cluster: &Cluster) -> Duration {
     let config = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
     let expiry = config.and_then(|config| config.node_cert_expiry);
@@ -269,7 +282,7 @@ impl NodeFiles {
         self.state().join(REHEARSAL)
     }
 
-    /// An empty folder for the files of a restore, which is a state folder of its own.
+    /// Creates an empty folder for the files of a restore, with the layout of a state folder.
     fn new_restoring(&self) -> Result<NodeFiles, NodeError> {
         let folder = self.restoring();
         remove(&folder)?;
@@ -290,8 +303,8 @@ impl NodeFiles {
         remove(&folder)
     }
 
-    /// Deletes what is left of a restore that was interrupted. One that had a certificate was
-    /// complete.
+    /// Deletes the leftovers of an interrupted restore. If the certificate was already in place,
+    /// the restore was complete, and its log is kept.
     pub fn discard_unfinished_restore(&self) -> Result<(), NodeError> {
         let folder = self.restoring();
         remove(&self.rehearsal())?;
@@ -342,7 +355,7 @@ mod tests {
         };
         let names = || fs::read_dir(folder.path()).unwrap().count();
         write(&files.new_restoring().unwrap());
-        // Interrupted between the two.
+        // The restore is interrupted after moving the log, and before moving the certificates.
         fs::rename(files.restoring().join("raft"), files.raft()).unwrap();
         files.discard_unfinished_restore().unwrap();
         assert_eq!(names(), 0);

@@ -73,7 +73,7 @@ pub async fn run(
                 Some(_) => {
                     info!("this manager is now the leader");
                     let lost = async {
-                        // A new number is a new leadership.
+                        // The number also changes if this manager lost leadership and regained it.
                         let _ = leadership.wait_for(|now| *now != leads).await;
                     };
                     tokio::select! {
@@ -87,6 +87,7 @@ pub async fn run(
             }
         }
     };
+
     let ended = raft.stopped();
     let reason = tokio::select! {
         reason = ended => reason,
@@ -94,6 +95,7 @@ pub async fn run(
         () = async { tokio::join!(following.run(), leading, watchdog.feed()); } => raft.stopped().await,
     };
     stop.cancel();
+
     match reason {
         StopReason::Asked => ManagerExit::Stopped,
         StopReason::Removed => ManagerExit::Removed,

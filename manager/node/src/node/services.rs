@@ -67,12 +67,13 @@ pub struct ManagerServices<'a> {
 }
 
 impl ManagerServices<'_> {
-    /// The services that this listener offers.
+    /// Builds the routes of the services that this listener offers.
     pub fn routes(&self, listener: Listener) -> Routes {
         let ManagerContext { services: leader, random, .. } = self.context;
         let store = || self.context.store.clone();
         let group = || self.context.group.clone();
         let clock = || self.context.clock.clone();
+
         let (admin, health) = match listener {
             Listener::Remote => (self.admin.clone(), Health::remote()),
             Listener::Local => (self.admin.for_operators(), Health::local()),
@@ -95,6 +96,7 @@ impl ManagerServices<'_> {
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());
         let scheduling =
             SchedulingService::new(store(), group(), clock()).with_https(leader.https.clone());
+
         Offered { listener, routes: Routes::default() }
             .with(AuditServer::new(AuditService(self.access.clone())))
             .with(AuthenticationServer::new(users.clone()))
@@ -141,7 +143,7 @@ impl ManagerServices<'_> {
     }
 }
 
-/// The Control service, also for callers in this process.
+/// Creates the Control service, for the listeners and for callers in this process.
 pub fn control(context: &ManagerContext) -> ControlService {
     ControlService::new(
         context.store.clone(),

@@ -35,7 +35,8 @@ use super::{Manager, chain};
 const REMAINING_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// Interval for noticing that the date has changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The same while the certificate is invalid. At the start, the store is still being loaded.
+/// The interval of checks while the certificate is invalid. It is short, because at the start the
+/// store is still being loaded.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a manager does not replace a certificate.
@@ -50,10 +51,10 @@ pub enum NotReplaced {
     /// The other managers may have removed this one, and have forgotten that.
     #[error("it expired too long ago to rule out that the node was removed")]
     ExpiredLongAgo,
-    /// The certificate is of another node.
+    /// The certificate belongs to a node other than the paired engine.
     #[error("it is not that of the paired engine")]
     NotPaired,
-    /// Only that CA may sign.
+    /// The swarm has an external CA, and only that may sign.
     #[error("the swarm has an external CA")]
     ExternalCa,
     /// The CA key is missing or unusable at this date.
@@ -76,6 +77,7 @@ pub async fn run(
             sleep(CHECK_INTERVAL).await;
             continue;
         };
+
         let stored = key_file.credentials();
         let next = if stored.is_valid_at(now) {
             Ok(stored)
@@ -84,6 +86,7 @@ pub async fn run(
             for_manager(&manager.view(), is_only_member, &stored, now)
         };
         drop(manager);
+
         match next.and_then(|next| security.replace_credentials(next).map_err(signing)) {
             Ok(()) => {
                 warn!("the node certificate was not valid at this machine's date, and is replaced");
@@ -102,7 +105,7 @@ pub async fn run(
     }
 }
 
-/// A temporary certificate for this manager itself.
+/// Signs a temporary certificate for this manager itself.
 fn for_manager(
     tables: &Tables,
     is_only_member: bool,
@@ -119,7 +122,7 @@ fn for_manager(
     sign(tables, old, now)
 }
 
-/// A temporary certificate for the engine that is paired with the manager `own`.
+/// Signs a temporary certificate for the engine that is paired with the manager `own`.
 pub fn for_engine(
     tables: &Tables,
     own: Identity,
@@ -135,7 +138,7 @@ pub fn for_engine(
     sign(tables, old, now)
 }
 
-/// The node of this identity, if it is a manager and is to stay one.
+/// Returns the node of this identity, or fails unless it is a manager and is to stay one.
 fn check_manager(tables: &Tables, identity: Identity) -> Result<&Node, NotReplaced> {
     let cluster = cluster::get(tables).ok_or(NotReplaced::NoLeader)?;
     let is_removed = cluster.blacklisted_certificates.contains_key(identity.node_id.as_str());

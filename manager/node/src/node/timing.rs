@@ -6,7 +6,7 @@ use skep_store::{Kind, Selector, Store, Tables};
 
 use skep_control::raft_timing::is_fast;
 
-/// The cluster's timing.
+/// Returns the raft timing that the cluster's settings select.
 pub fn timing(tables: &Tables) -> Timing {
     if is_fast(tables) { Timing::fast() } else { Timing::swarmkit() }
 }

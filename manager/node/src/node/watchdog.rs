@@ -1,5 +1,5 @@
-//! Hands leadership over when the control loops hang. Raft has a thread of its own, so it would
-//! keep such a leader in office.
+//! Hands leadership over when the control loops hang. Raft has a thread of its own, so such a
+//! manager would otherwise remain the leader.
 
 use std::{
     sync::{
@@ -13,16 +13,17 @@ use skep_raft_group::RaftGroup;
 use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Checks without a sign of life, 10 s in all. An overloaded leader still gives some, and time in
-/// which the whole process was stopped does not count.
+/// The number of checks without a feed after which leadership is handed over, 10 s in all. An
+/// overloaded leader still feeds now and then, and time in which the whole process was stopped does
+/// not count.
 const MISSED_CHECKS_MAX: u32 = 5;
 
-/// Clones share the count of missed checks.
+/// Detects hung control loops. Clones share the count of missed checks.
 #[derive(Clone, Default)]
 pub struct Watchdog(Arc<AtomicU32>);
 
 impl Watchdog {
-    /// Gives signs of life. Poll it in the task of the control loops. Never returns.
+    /// Resets the count periodically. Poll it in the task of the control loops. Never returns.
     pub async fn feed(&self) {
         loop {
             self.0.store(0, Relaxed);
@@ -30,7 +31,8 @@ impl Watchdog {
         }
     }
 
-    /// Run it on raft's thread. Never returns.
+    /// Counts missed checks, and hands leadership over after too many. Run it on raft's thread.
+    /// Never returns.
     pub async fn watch(self, group: Arc<dyn RaftGroup>) {
         loop {
             sleep(INTERVAL).await;

@@ -38,13 +38,13 @@ use crate::{
 /// Reads that are audited like changes.
 const READS_OF_KEYS: [&str; 2] = ["/skep.v1.Daemon/GetKeys", "/docker.swarmkit.v1.CA/GetUnlockKey"];
 
-/// Every daemon answers it, also on the discovery socket.
+/// The method that every daemon answers, also on the discovery socket.
 const GET_STATUS: &str = "/skep.v1.Daemon/GetStatus";
 
 const GET_DEVICE_CODE: &str = "/skep.v1.Authentication/GetDeviceCode";
 const SIGN_IN: &str = "/skep.v1.Authentication/SignIn";
 
-/// How long a refusal waits for the request.
+/// How long a refused call's request body is awaited, to add details to the refusal.
 const REFUSED_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
@@ -81,6 +81,7 @@ where
         {
             return inner.oneshot(request).boxed();
         }
+
         // The creation of the first user is audited too.
         let is_needed = |access: &Arc<Access>| {
             !is_root || access.is_enabled() || request.uri().path().starts_with("/skep.v1.Users/")
@@ -99,7 +100,9 @@ where
     }
 }
 
-/// The node's own agent also calls as root, and changes nothing that a person has asked for.
+/// Returns whether calls of this method are audited: writes, and reads of keys. Methods for nodes
+/// are left out: the node's own agent calls them as root, but no person has asked for those
+/// changes.
 fn is_audited(route: &Route) -> bool {
     let path = route.method.path;
     (!route.is_read() || READS_OF_KEYS.contains(&path)) && Rule::of(path).need != Need::Node
@@ -116,7 +119,7 @@ struct Call {
     /// The address of the client, or of the dashboard's browser.
     source: Option<IpAddr>,
     target: skep_access::Target,
-    /// Whether it is still to be recorded, also if it is let through.
+    /// Whether the call still has to be recorded, even if it is allowed.
     is_audited: bool,
 }
 
@@ -159,6 +162,7 @@ impl Call {
                 return status.into_http();
             }
         };
+
         if self.is_audited && self.access.is_enabled() {
             self.access.audit.open().await;
         }
@@ -167,13 +171,15 @@ impl Call {
         if principal.is_some() && self.route.method.client_streaming {
             request = request.map(|body| until_revoked(body, self.revoked(principal.as_ref())));
         }
+
         let revoked = self.revoked(principal.as_ref());
         let response = tokio::select! {
             biased;
             Ok(response) = inner.oneshot(request) => response,
-            // Its record says that the result is unknown.
+            // Dropping the call records that the result is unknown.
             status = revoked => return status.into_http(),
         };
+
         let status = Status::from_header_map(response.headers());
         if let Some(status) = status.as_ref().filter(|_| self.route.method.path == SIGN_IN) {
             if [SignInRequest::PENDING, SignInRequest::SLOW_DOWN].contains(&status.message()) {
@@ -186,6 +192,7 @@ impl Call {
             }
             self.access.count_failure(self.source, status.code());
         }
+
         if let Some(changes) = audit_summary::of(response.headers()) {
             self.target.object = format!("{} ({changes})", self.target.object);
         }
@@ -195,9 +202,11 @@ impl Call {
                 response.headers().get(SIGNED_IN_USER).and_then(|name| name.to_str().ok()),
                 outcome,
             );
-            // What a client has been told is in the file, also if this process is killed.
+            // Flush before answering, so that every result a client has seen is in the file even if
+            // this process is killed.
             self.access.audit.flush().await;
         }
+
         match (principal, status) {
             (None, _) => response,
             (Some(principal), Some(status)) => {
@@ -209,8 +218,8 @@ impl Call {
         }
     }
 
-    /// Checks everything that can be checked before the call is made. Returns the user, unless it
-    /// is root or none is needed.
+    /// Checks everything that can be checked before the call is made. Returns the user, or `None`
+    /// for root and for methods that need no user.
     async fn admit(&mut self, request: &mut Request<Body>) -> Result<Option<Principal>, Status> {
         let principal = match self.rule.need {
             Need::Anybody => return self.admit_anybody(request).await.map(|()| None),
@@ -222,12 +231,15 @@ impl Call {
                 admitted => Some(admitted?),
             },
         };
+
         let is_restricted = principal.as_ref().is_some_and(|principal| !principal.is_admin());
         let decoded = if is_restricted || self.is_audited {
             self.decode(request, principal.as_ref()).await?
         } else {
             None
         };
+
+        // A failed check is repeated after catching up, because the store may lack a recent write.
         if let Some(decoded) = decoded
             && principal.as_ref().is_some_and(|principal| {
                 is_restricted
@@ -242,6 +254,7 @@ impl Call {
                 })
                 .await?;
         }
+
         if is_restricted
             && !self.route.is_read()
             && matches!(self.rule.need, Need::Somewhere(needed) if needed >= Permission::Operate)
@@ -251,8 +264,9 @@ impl Call {
         Ok(principal)
     }
 
-    /// For a user who may not call the method at all. The request tells the object for the audit
-    /// log, and the role and the stack that would be enough.
+    /// Builds a detailed refusal for a user who may not call the method at all. Decoding the
+    /// request gives the object for the audit log, and the role and the stack that would be
+    /// sufficient.
     async fn detailed_refusal(&mut self, request: &mut Request<Body>) -> Option<Status> {
         let user = self.access.principal(&self.identity).ok()?;
         let decoded = timeout(REFUSED_REQUEST_TIMEOUT, self.decode(request, Some(&user)))
@@ -264,8 +278,8 @@ impl Call {
         Some(refusal).filter(|status| status.code() == Code::PermissionDenied)
     }
 
-    /// Throttles the calls for which a provider is asked. An ID token is checked first, so that a
-    /// valid one is never refused.
+    /// Admits a call that needs no user, and throttles those that contact an identity provider. A
+    /// sign-in with an ID token is not throttled here, so that a valid token is never refused.
     async fn admit_anybody(&mut self, request: &mut Request<Body>) -> Result<(), Status> {
         let decoded = self.decode(request, None).await?;
         let sign_in = decoded.as_ref().and_then(Decoded::get::<SignInRequest>);
@@ -281,7 +295,8 @@ impl Call {
         Ok(())
     }
 
-    /// Reads the request, unless it names nothing, and notes its object for the audit log.
+    /// Decodes the request, and notes its object for the audit log. Returns `None` if the method's
+    /// rule needs nothing from the request.
     async fn decode(
         &mut self,
         request: &mut Request<Body>,
@@ -309,10 +324,10 @@ impl Call {
         async move { access.revoked(&identity, &user).await }.boxed()
     }
 
-    /// The error without the names of other stacks' objects; `None` if it has none.
+    /// Removes the names of other stacks' objects from an error. Returns `None` if it has none.
     fn scrubbed(&self, principal: &Principal, status: Status) -> Option<Status> {
         let mut text = status.message().to_owned();
-        // These only repeat what the client has sent.
+        // Errors with these codes only repeat what the client has sent.
         if ![Code::NotFound, Code::AlreadyExists, Code::PermissionDenied].contains(&status.code()) {
             self.access.with_scope(principal, |scope| scope.scrub(&mut text));
         }
@@ -348,7 +363,7 @@ impl Call {
         Ok(response)
     }
 
-    /// `user` is the one who has signed in by the call.
+    /// Adds the call to the audit log. `user` is the user who signed in with this call, if any.
     fn record(&mut self, user: Option<&str>, outcome: Outcome) {
         self.is_audited = false;
         if self.identity != Identity::Root && !self.access.is_enabled() {

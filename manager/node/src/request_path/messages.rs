@@ -19,13 +19,13 @@ use tonic::{Status, body::Body};
 
 use crate::access::Access;
 
-/// Before each message: whether it is compressed, and its length.
+/// The length of the prefix of each gRPC message: a compression flag, and the message's length.
 const PREFIX_BYTES: usize = 5;
 
-/// A longer reply is filtered on a blocking thread.
+/// Replies longer than this are filtered on a blocking thread.
 const SHORT_MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Reads and decodes a request, unless it names nothing. The request keeps its body.
+/// Reads and decodes a request, unless the rule has no decoder. The request keeps its body.
 pub(super) async fn decode_request(
     request: &mut Request<Body>,
     route: &Route,
@@ -44,7 +44,7 @@ pub(super) async fn decode_request(
     decode(messages).map(Some)
 }
 
-/// The body of a request, which fails as soon as `revoked` resolves.
+/// Wraps the body of a request so that it fails as soon as `revoked` resolves.
 pub(super) fn until_revoked(body: Body, revoked: BoxFuture<'static, Status>) -> Body {
     Body::new(StreamBody::new(stream::unfold(Some((body, revoked)), |state| async {
         let (mut body, mut revoked) = state?;
@@ -97,7 +97,7 @@ async fn read_first(mut body: Body, bytes_max: usize) -> Result<(Body, Vec<Bytes
     Ok((Body::new(StreamBody::new(frames)), vec![first]))
 }
 
-/// The length of the first message with its prefix, if all of it is there.
+/// Returns the length of the first message with its prefix, if all of it is in `data`.
 fn complete_length(data: &[u8]) -> Result<Option<usize>, Status> {
     match data.split_first_chunk::<PREFIX_BYTES>() {
         Some(([0, length @ ..], rest)) => {
@@ -115,7 +115,7 @@ pub(super) struct UserResponse {
     pub identity: Identity,
     pub principal: Arc<Principal>,
     pub filter: Option<Filter>,
-    /// A stream ends when the user loses a right.
+    /// Whether the response is a stream, which ends when the user loses a right.
     pub is_stream: bool,
 }
 
@@ -127,7 +127,7 @@ struct Reader {
 }
 
 impl UserResponse {
-    /// The body as the user gets it.
+    /// Wraps the body so that it is filtered for the user, and ends if their rights are revoked.
     pub fn wrap(self, body: Body) -> Body {
         let (access, identity, principal) =
             (self.access.clone(), self.identity.clone(), self.principal.clone());
@@ -170,7 +170,8 @@ impl Reader {
         }
     }
 
-    /// The next complete message of which the filter leaves something.
+    /// Filters the buffered messages, and returns the first complete one that the filter does not
+    /// drop.
     async fn filter_pending(&mut self) -> Result<Option<Bytes>, Status> {
         while let Some((filter, length)) = self.response.filter.zip(complete_length(&self.pending)?)
         {

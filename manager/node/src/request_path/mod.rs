@@ -52,7 +52,7 @@ pub struct RequestPath {
 }
 
 impl RequestPath {
-    /// The usual layers, and `innermost` after them.
+    /// Builds the request path with the usual layers, and `innermost` after them.
     pub fn with_layer<L>(daemon: Daemon, innermost: L) -> RequestPath
     where
         L: Layer<Switch>,
@@ -77,7 +77,7 @@ impl RequestPath {
         &self.daemon
     }
 
-    /// Clients for this process, whose calls have this entrance.
+    /// Returns a backend for clients in this process, whose calls have this entrance.
     pub fn backend(&self, entrance: Entrance) -> Backend {
         Backend::new(self.service.clone()).with_entrance(entrance)
     }
@@ -112,8 +112,8 @@ impl Service<Request<Body>> for RequestPath {
     }
 }
 
-/// Sets the entrance of a call on the control socket; the others already have theirs. Then sets its
-/// identity: that of its token, else of its certificate, else of its entrance.
+/// Sets the entrance of a call on the control socket; other calls already have theirs. Then sets
+/// the caller's identity: from its token, else from its certificate, else from its entrance.
 fn identify(mut request: Request<Body>) -> Request<Body> {
     let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
     let entrance = match user_agent.and_then(|text| text.split(' ').next()) {

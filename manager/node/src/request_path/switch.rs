@@ -33,7 +33,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Switch(Arc<Services>);
 
-/// Shared as a whole, because each request clones the switch.
+/// The services behind the switch, in one allocation because each request clones the switch.
 struct Services {
     daemon: Daemon,
     lifecycle: DaemonServer<DaemonService>,
@@ -41,14 +41,15 @@ struct Services {
 }
 
 impl Switch {
-    /// The services of one daemon.
+    /// Creates the switch for the services of one daemon.
     pub fn new(daemon: Daemon) -> Switch {
         let lifecycle = DaemonServer::new(DaemonService::new(daemon.clone()));
         let restore = RestoreServer::new(RestoreService::new(daemon.clone()));
         Switch(Arc::new(Services { daemon, lifecycle, restore }))
     }
 
-    /// Without a manager a daemon can still report about itself and its machine.
+    /// Returns the diagnosis service of a daemon without a manager, which can still report about
+    /// itself and its machine.
     fn diagnosis(&self, node: Option<&Node>) -> DiagnosisServer<DiagnosisService> {
         DiagnosisServer::new(DiagnosisService::new(Reporter {
             state_dir: self.0.daemon.config().state_dir.clone(),
@@ -94,6 +95,7 @@ impl Service<Request<Body>> for Switch {
         if service == Some(RestoreServer::<RestoreService>::NAME) {
             return self.0.restore.clone().oneshot(request).boxed();
         }
+
         let state = self.0.daemon.state();
         let is_diagnosis = service == Some(DiagnosisServer::<DiagnosisService>::NAME);
         let status: Status = match state {

@@ -18,16 +18,17 @@ use skep_control::control::errors::ControlError;
 /// The longest name of a local user, a provider or a stack.
 const NAME_BYTES_MAX: usize = 63;
 
-/// Each call decodes its user, so these bound its cost.
+/// Maximum credentials of a user. Each call decodes its user, so this and `GRANTS_MAX` bound its
+/// cost.
 const CREDENTIALS_MAX: usize = 100;
 const GRANTS_MAX: usize = 1_000;
 
 const DESCRIPTION_BYTES_MAX: usize = 200;
 
-/// The digits of a digest by which people name a credential.
+/// How many bytes of a credential's digest form the ID that people see.
 const ID_BYTES: usize = 6;
 
-/// The names that the audit log has for others.
+/// Names that the audit log uses for callers who are not users.
 const RESERVED_NAMES: [&str; 3] = ["root", "anonymous", "discovery"];
 
 pub(crate) fn credential_id(digest: &[u8; 32]) -> String {
@@ -85,7 +86,7 @@ pub(super) fn provider(tables: &Tables, name: &str) -> Result<IdentityProvider, 
     })
 }
 
-/// The provider in the name of a group, or of a user who signs in with one.
+/// Returns the provider prefix of the name of a group, or of a user who signs in with a provider.
 pub(super) fn provider_of(name: &str) -> Option<&str> {
     name.split_once([':', '/']).map(|(provider, _)| provider)
 }
@@ -94,7 +95,7 @@ pub(super) fn time(timestamp: Timestamp) -> SystemTime {
     timestamp.try_into().unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-/// The CA, which is created if there is none.
+/// Returns the CA for users, and creates it if there is none.
 pub(super) fn authority(tx: &mut Tx) -> Result<UserAuthority, ControlError> {
     if let Some(authority) = users::authority(tx)? {
         return Ok(authority);
@@ -120,6 +121,8 @@ pub(super) fn add_grant(tx: &mut Tx, name: &str, grant: Grant) -> Result<(), Con
             ));
         }
     }
+
+    // Users and groups of a provider are created with their first grant.
     let mut user = match (user(tx, name), provider_of(name)) {
         (Err(_), Some(of))
             if (2..=CLAIM_BYTES_MAX + 1).contains(&(name.len() - of.len()))
@@ -129,6 +132,7 @@ pub(super) fn add_grant(tx: &mut Tx, name: &str, grant: Grant) -> Result<(), Con
         }
         (found, _) => found?,
     };
+
     if user.grants.contains(&grant) {
         return Ok(());
     }
@@ -137,8 +141,9 @@ pub(super) fn add_grant(tx: &mut Tx, name: &str, grant: Grant) -> Result<(), Con
             "a user can have at most {GRANTS_MAX} grants; revoke some"
         )));
     }
+
     if !grant.stack.is_empty() {
-        // The policy reserves the names of the stack.
+        // Store the stack's policy, which reserves the names of the stack.
         save(tx, &users::policy(tx, &grant.stack)?)?;
     }
     user.grants.push(grant);
@@ -163,7 +168,7 @@ pub(super) fn is_expired(credential: &UserCredential, now: Timestamp) -> bool {
     credential.expires_at.is_none_or(|expires_at| expires_at.seconds < now.seconds)
 }
 
-/// What a new credential is for.
+/// The properties of a credential that is about to be created.
 pub(super) struct NewCredential {
     pub kind: CredentialKind,
     pub lifetime: Duration,
@@ -195,6 +200,7 @@ impl NewCredential {
                 "a description can have at most {DESCRIPTION_BYTES_MAX} bytes"
             )));
         }
+
         let now = tx.now();
         user.credentials.retain(|credential| !is_expired(credential, now));
         if user.credentials.len() >= CREDENTIALS_MAX {
@@ -205,6 +211,7 @@ impl NewCredential {
             }
             user.credentials.remove(0);
         }
+
         let (id, expires_at) = (credential_id(&digest), Some((time(now) + lifetime).into()));
         let credential = UserCredential {
             id,

@@ -38,8 +38,8 @@ impl UsersService {
         Ok(self.access.store.view())
     }
 
-    /// Takes rights away, and cancels the deployments that have run by them. Returns a sentence for
-    /// each of those.
+    /// Runs a transaction that revokes rights, and cancels the deployments that relied on them.
+    /// Returns a note for each cancelled deployment.
     async fn revoke(
         &self,
         revoked: Revoked<'_>,
@@ -49,7 +49,7 @@ impl UsersService {
         let mut cancelled =
             self.write(|tx| transaction(tx).and_then(|()| cancel(tx))).await?.into_inner();
         let mut notes = Vec::new();
-        // They may not all have fitted into the transaction.
+        // Repeat, because one transaction may not hold all cancellations.
         while !cancelled.is_empty() {
             notes.append(&mut cancelled);
             cancelled = self.write(cancel).await?.into_inner();

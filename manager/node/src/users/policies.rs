@@ -13,7 +13,7 @@ use skep_store::{By, Tables, Tx};
 
 use super::accounts::save;
 
-/// The exceptions of a stack. Each check of a spec reads them.
+/// The maximum number of exceptions of a stack. Each check of a spec reads them.
 const EXCEPTIONS_MAX: usize = 1_000;
 
 /// Stores the new policy with the specs that it blocks, and returns it with warnings.
@@ -26,6 +26,7 @@ pub(super) fn update(
     let checked_before = check(tx);
     let mut policy = updated(old.clone(), request)?;
     save(tx, &policy)?;
+
     let blocked = withdrawal::blocked_specs(tx, &old);
     skep_records::delete_damaged::<BlockedSpecs>(tx, &[&old.stack])?;
     if blocked.specs.is_empty() {
@@ -33,6 +34,7 @@ pub(super) fn update(
     } else {
         save(tx, &blocked)?;
     }
+
     policy
         .warnings
         .extend(request.add.iter().filter_map(|text| text.parse::<Exception>().ok()?.warning()));
@@ -73,6 +75,7 @@ fn updated(
     if request.add.len().max(request.remove.len()) > EXCEPTIONS_MAX {
         return Err(too_many());
     }
+
     let parse = |text: &String| {
         text.parse::<Exception>()
             .map_err(|why| ControlError::argument(format!("exception {}: {why}", bare(text))))
@@ -83,6 +86,7 @@ fn updated(
             .extract_if(.., |stored| stored.parse().is_ok_and(|stored| exception.replaces(&stored)))
             .count()
     };
+
     for text in &request.remove {
         if remove(&mut policy, &parse(text)?) == 0 {
             let stack = &request.stack;
@@ -97,6 +101,7 @@ fn updated(
         remove(&mut policy, &exception);
         policy.exceptions.push(exception.to_string());
     }
+
     policy.exceptions.sort();
     if policy.exceptions.len() > EXCEPTIONS_MAX { Err(too_many()) } else { Ok(policy) }
 }

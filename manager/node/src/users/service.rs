@@ -26,7 +26,7 @@ use super::{
 /// The longest life of a token or a certificate.
 const LIFETIME_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
-/// The additional names in the certificates of managers.
+/// The maximum number of additional names in the certificates of managers.
 const HOSTS_MAX: usize = 100;
 
 #[tonic::async_trait]
@@ -160,7 +160,7 @@ impl Users for UsersService {
             let Some(at) =
                 user.credentials.iter().position(|credential| credential.id == request.id)
             else {
-                // The text may be the token itself.
+                // Do not repeat the ID in the error: the caller may have passed the token itself.
                 return Err(ControlError::Absent(format!(
                     "{0} has no credential with this ID (see 'skep user inspect {0}')",
                     bare(&user.name)
@@ -239,7 +239,8 @@ impl Users for UsersService {
     }
 }
 
-/// The names of providers have the letter case that the provider sends.
+/// Warns if a provider has another user whose name differs only in letter case. Such names keep the
+/// case that the provider sends.
 fn case_warning(tables: &Tables, name: &str) -> Option<String> {
     provider_of(name)?;
     let mut users = skep_records::list_readable::<User>(tables, &[]);
@@ -247,7 +248,8 @@ fn case_warning(tables: &Tables, name: &str) -> Option<String> {
     Some(format!("{} differs in letter case, and is not changed", bare(&other.name)))
 }
 
-/// What the user would otherwise find out at their first change of the stack.
+/// Warns about a problem that the user would otherwise only meet at their first change of the
+/// stack.
 fn stack_warning(tables: &Tables, grant: &skep::Grant) -> Option<String> {
     let stack = Some(&grant.stack).filter(|stack| !stack.is_empty())?;
     if !tables.all::<Service>().any(|service| {
@@ -288,7 +290,7 @@ fn local_user(tables: &Tables, name: &str) -> Result<User, ControlError> {
     }
 }
 
-/// The CA, after adding a name to the certificates of managers.
+/// Adds a name to the certificates of managers, and returns the CA for users.
 fn with_host(tx: &mut Tx, host: &str) -> Result<skep::UserAuthority, ControlError> {
     let mut authority = accounts::authority(tx)?;
     if host.is_empty() || authority.hosts.iter().any(|known| known == host) {
@@ -312,7 +314,7 @@ fn with_host(tx: &mut Tx, host: &str) -> Result<skep::UserAuthority, ControlErro
 /// Removes some of a provider's users and groups, and after the last of them the provider. Returns
 /// whether that is done.
 fn remove_part_of_provider(tx: &mut Tx, name: &str) -> Result<bool, ControlError> {
-    /// So many users with all their credentials fit into a transaction.
+    /// This many users with all their credentials fit into a transaction.
     const USERS_AT_ONCE: usize = BATCH_CHANGES_MAX / 20;
 
     if !matches!(skep_records::get::<IdentityProvider>(tx, &[name]), Err(ReadError::Damaged(_))) {

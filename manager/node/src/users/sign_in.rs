@@ -21,7 +21,7 @@ use super::{
     accounts::{self, NewCredential, is_expired, provider_of, save},
 };
 
-/// The metadata of a response with the name of the user who has signed in, for the audit log.
+/// The response metadata key that names the user who has signed in, for the audit log.
 pub(crate) const SIGNED_IN_USER: &str = "skep-user";
 
 /// How long a person stays signed in. A change of their groups at the provider takes at most as
@@ -31,7 +31,7 @@ const PERSON_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// The lifetime of a pipeline's session.
 const PIPELINE_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Users whose sessions have all expired that one sign-in removes.
+/// The most users with only expired sessions that one sign-in removes.
 const EXPIRED_AT_ONCE: usize = 4;
 
 #[tonic::async_trait]
@@ -148,7 +148,8 @@ impl Authentication for UsersService {
 }
 
 impl UsersService {
-    /// Keeps the provider's keys for the next leader, which may begin during an outage.
+    /// Stores the provider's signing keys for the next leader, which may start while the provider
+    /// is down.
     async fn store_keys(&self, provider: &IdentityProvider) -> Result<(), Status> {
         if self.providers.keys_to_store(provider).is_none() {
             return Ok(());
@@ -180,8 +181,9 @@ fn start_session(
     provider: &IdentityProvider,
     person: &Person,
 ) -> Result<skep::SignInResponse, ControlError> {
-    // It may have been removed while it was asked.
+    // The provider may have been removed during the exchange with it.
     accounts::provider(tx, &provider.name)?;
+
     let name = format!("{}/{}", provider.name, person.name);
     let all_groups: Vec<String> =
         person.groups.iter().map(|group| format!("{}:{group}", provider.name)).collect();
@@ -198,6 +200,7 @@ fn start_session(
         }
         return Err(ControlError::Denied(text));
     }
+
     remove_expired(tx)?;
     let user = users::user(tx, &name)?.unwrap_or_else(|| accounts::new_user(&name, tx.now()));
     let lifetime = if provider.is_interactive { PERSON_LIFETIME } else { PIPELINE_LIFETIME };

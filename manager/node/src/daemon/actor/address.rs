@@ -23,13 +23,13 @@ use crate::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// The same after the start of the node, and while the address is lost.
+/// The interval of address checks after the start of the node, and while the address is lost.
 const SHORT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a lost address has to return before the daemon follows its replacement. Nodes need
-/// about as long to connect after a start.
+/// How long the daemon waits for a lost address to return before it moves to the replacement. Nodes
+/// need about as long to connect after a start.
 const SETTLE_DELAY: Duration = Duration::from_secs(30);
 
-/// The times of the checks.
+/// Schedules the address checks, and tracks how long a replacement has been stable.
 pub(super) struct AddressTimer {
     pub next_check: Instant,
     node_started: Instant,
@@ -136,7 +136,7 @@ impl Actor {
         }
     }
 
-    /// The stored record, after it was brought up to date with the running node.
+    /// Brings the stored record up to date with the running node, and returns it.
     fn current_record(&self, interfaces: &Interfaces) -> Option<AddressRecord> {
         let stored = self.files.read_address();
         let Some(node) = self.node() else { return stored };
@@ -158,6 +158,7 @@ impl Actor {
                 Some(record)
             }
         };
+
         if let Some(record) = record.as_mut().filter(|record| record.awaits_nodes && is_settled) {
             let manager = node.manager();
             record.awaits_nodes = manager
@@ -169,14 +170,15 @@ impl Actor {
         record
     }
 
-    /// A full disk must not stop the node. The next check tries again.
+    /// Saves the record, and only logs a failure: a full disk must not stop the node. The next
+    /// check tries again.
     fn save_address(&self, record: Option<&AddressRecord>) {
         if let Err(error) = self.files.write_address(record) {
             debug!(%error, "cannot save the advertised address");
         }
     }
 
-    /// `skep swarm set-address`. `engine_ip` is what the paired engine advertises.
+    /// Implements `skep swarm set-address`. `engine_ip` is what the paired engine advertises.
     pub(super) async fn set_address(
         &mut self,
         options: SetAddressOptions,
@@ -215,6 +217,7 @@ impl Actor {
                     .to_owned(),
             ));
         }
+
         let interfaces = Interfaces::read().map_err(|error| NodeError::Advertise {
             reason: format!("cannot list the addresses of this machine: {error}"),
         })?;
@@ -226,16 +229,20 @@ impl Actor {
                 "this machine does not have the address {ip}; see 'ip address'"
             )));
         }
+
         let mut former = Vec::from_iter(engine_ip);
         if let Some(old) = old {
             former.extend(old.former.into_iter().chain([old.ip]));
         }
+
+        // A saved listen address moves too, if the machine has lost it or is moving away from it.
         let is_replaced = |listen: IpAddr| {
             let is_missing = !listen.is_unspecified() && interfaces.name_of(listen).is_none();
             is_missing || former.contains(&listen)
         };
         let listen = self.files.read_listen_ip().filter(|listen| is_replaced(*listen));
         former.extend(listen);
+
         let record = AddressRecord { overrides_group: true, ..new.after(former) };
         self.files.write_address(Some(&record))?;
         if listen.is_some() {
@@ -244,7 +251,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Starts the node again with what the state folder says, and with these further managers.
+    /// Restarts the node from its state folder, with `remotes` as additional managers to try.
     async fn restart_node(&mut self, remotes: &[String]) -> Result<Arc<Node>, DaemonError> {
         // A running manager is unlocked, and must stay so across the restart.
         let unlock_key = self.node().and_then(|node| node.unlock_key());
@@ -266,7 +273,8 @@ impl Actor {
         Ok(node)
     }
 
-    /// The known managers stay until the first session, in case the new addresses are wrong.
+    /// Adds these managers to the saved ones. The old ones are kept until the first session, in
+    /// case the new addresses are wrong.
     fn remember_managers(&self, addrs: &[String]) -> Result<(), NodeError> {
         if addrs.is_empty() {
             return Ok(());
@@ -296,7 +304,8 @@ impl Actor {
 enum Advertised {
     Ip(IpAddr),
     Name,
-    /// A worker without the option, or a manager that has not loaded its raft group yet.
+    /// The node is a worker without an advertise option, or a manager that has not loaded its raft
+    /// group yet.
     Unknown,
 }
 
@@ -312,7 +321,7 @@ fn advertised(node: &Node, config: &Config) -> Advertised {
     }
 }
 
-/// Whether the paired engine last connected from this address, and is not connected now.
+/// Returns whether the paired engine last connected from this address, and is not connected now.
 fn is_engine_lost_at(node: &Node, ip: IpAddr) -> bool {
     let Some(view) = node.manager().map(|manager| manager.view()) else { return false };
     let own = view.get::<swarmkit::Node>(&node.identity().node_id);

@@ -25,7 +25,7 @@ fn task(state: TaskState, desired_state: TaskState) -> Task {
     }
 }
 
-/// The tasks without a name in the report of a manager whose engine has these.
+/// Puts `tasks` on a manager's engine, and returns those that its report lists as having no name.
 async fn unnamed_tasks(tasks: &[Task], task_names: bool) -> Vec<String> {
     let (_machine, node) = Machine::manager_at(LOCALHOST).await;
     let mut reporter = node.manager().unwrap().diagnosis().reporter.clone();

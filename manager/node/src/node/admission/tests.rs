@@ -35,7 +35,7 @@ struct Swarm {
     leader_id: String,
     leader_addr: String,
     admission: Admission,
-    /// It answers health checks, and never catches up.
+    /// The address of a fake stock manager, which answers health checks and never catches up.
     stock_addr: String,
 }
 

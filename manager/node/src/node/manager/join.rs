@@ -19,7 +19,7 @@ pub struct GroupEntry {
     pub timing: Timing,
     /// The first objects of a new cluster.
     pub seed: Option<ClusterSeed>,
-    /// Addresses of the other members, as a join was told them.
+    /// The addresses of the other members, from the response to the join.
     pub initial_members: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ impl GroupEntry {
         GroupEntry { start, timing: Timing::swarmkit(), seed: None, initial_members }
     }
 
-    /// The raft id that a join was given.
+    /// Returns the raft ID that the leader assigned, if this manager has just joined.
     pub fn joined_as(&self) -> Option<RaftId> {
         match &self.start {
             Start::Join { own, .. } => Some(own.raft_id),

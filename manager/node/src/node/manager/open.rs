@@ -22,8 +22,8 @@ use crate::node::{
     stock_payloads::StorePayloads,
 };
 
-/// Opens the log. `joins` also checks the space on the disk: a member that cannot have a log would
-/// cost the group a vote.
+/// Opens the log. With `joins`, also checks for free disk space: a member that cannot store a log
+/// would cost the group a vote.
 pub async fn open_log(
     raft_dir: &Path,
     keyring: &Keyring,
@@ -68,6 +68,7 @@ pub async fn start_raft(
     if let Some(seed) = &entry.seed {
         config.snapshot_entries = seed.snapshot_interval;
     }
+
     let joined_as = entry.joined_as();
     let starting = raft_runtime.spawn(async move {
         let transport = GrpcTransport::with_payloads(raft_pool, Arc::new(StorePayloads));
@@ -80,13 +81,15 @@ pub async fn start_raft(
     let started = AbortOnDropHandle::new(starting)
         .await
         .map_err(|error| NodeError::Ended(error.to_string()))?;
+
     if let (Err(_), Some(raft_id)) = (&started, joined_as) {
-        // The group has admitted a member that does not run.
+        // The group has admitted a member that failed to start, so remove it again.
         if let Err(reason) = join_group::leave(pool, &entry.initial_members, raft_id, process).await
         {
             warn!(%reason, "the raft group still counts this manager, which has no log");
         }
     }
+
     let (raft, transport) = started?;
     let refusals = transport.refusals();
     let services = RaftServices::new();

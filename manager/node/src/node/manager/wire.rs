@@ -60,9 +60,9 @@ pub struct Frontend {
     pub pool: ChannelPool,
     pub advertise: String,
     pub process: ManagerProcess,
-    /// Runs for as long as the listener.
+    /// The runtime of raft's thread, which lives as long as the listener.
     pub raft_runtime: Handle,
-    /// Lacks the parts that need the raft node.
+    /// The source of diagnosis reports, still without the parts that need the raft node.
     reporter: Reporter,
 
     identity: Arc<NodeIdentity>,
@@ -107,6 +107,7 @@ impl Frontend {
             NodeError::Ended(format!("cannot start a thread for raft: {error}; {hint}"))
         })?;
         let raft_runtime = raft_thread.runtime().clone();
+
         let store_clock = clock.clone();
         let random = RandomSource::new(StdRng::from_os_rng());
         let store = Store::new(Arc::new(move || store_clock.now()), random.rng());
@@ -119,9 +120,11 @@ impl Frontend {
             leader: Arc::new(leader.clone()),
             pool: pool.clone(),
         };
+
         let node_id = security.identity().node_id.to_string();
         let process = ManagerProcess { node_id: node_id.clone(), instance: rand::random() };
         let services = DeferredServices::new(&Health::remote().with_process(process.clone()));
+
         // Closed only after leadership is handed over, which needs messages of the other managers.
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
@@ -198,10 +201,13 @@ impl Frontend {
             };
             tokio::spawn(stop.clone().run_until_cancelled_owned(port.run()));
         }
+
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
         let plugins = &self.reporter.engine.plugins;
         let services =
             LeaderServices::new(&store, &group, &security, &clock, &random, plugins, &stop);
+
+        // Start the background tasks that every manager runs, whether or not it leads.
         let last_seen = skep_notify::LastSeenFile::new(&self.reporter.state_dir);
         let watching = services.notifier.clone().watch_leader(last_seen);
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
@@ -212,6 +218,7 @@ impl Frontend {
         let (reports, links) = (services.reports.clone(), services.links.clone());
         let requests = skep_rpc_node_calls::usage::request_samples(store.clone(), reports, links);
         tokio::spawn(stop.clone().run_until_cancelled_owned(requests));
+
         let backups = BackupSource {
             raft: raft.clone(),
             store: store.clone(),
@@ -222,6 +229,7 @@ impl Frontend {
         let access =
             Arc::new(Access::new(store.clone(), group.clone(), clock.clone(), pool.clone(), audit));
         self.user_port.complete(access.clone());
+
         let files = NodeFiles::new(&self.reporter.state_dir);
         let images = Images::new(ImagesConfig {
             store: store.clone(),
@@ -232,6 +240,7 @@ impl Frontend {
             restic_cache: files.restic_cache(),
         });
         tokio::spawn(stop.clone().run_until_cancelled_owned(images.clone().keep_up()));
+
         let context = ManagerContext {
             backups: Backups {
                 volumes: services.volumes(store.clone()),
@@ -247,6 +256,7 @@ impl Frontend {
             random,
             services,
         };
+
         let registries = self.reporter.engine.registries.clone();
         let diagnosis = DiagnosisService::new(Reporter {
             manager: Some(ManagerParts {
@@ -259,6 +269,7 @@ impl Frontend {
             ..self.reporter
         });
         let maintenance = context.maintenance(diagnosis.clone(), access.clone(), registries);
+
         let offered = services::ManagerServices {
             context: &context,
             access: &access,
@@ -275,6 +286,7 @@ impl Frontend {
         let local = Gateway::local(self.gateway, local).until(stop.clone());
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));
+
         let original = watch::Sender::new(None);
         let manager = Arc::new(Manager {
             listen_addr: self.listen_addr,
@@ -298,6 +310,7 @@ impl Frontend {
             images: context.images.clone(),
             refused_calls: self.refused_calls,
         });
+
         let settings = SettingsSync {
             raft,
             store,
@@ -316,9 +329,11 @@ impl Frontend {
             seed: seed.map(Arc::new),
             availability,
         };
+
         let watchdog = Watchdog::default();
         let watching = watchdog.clone().watch(context.manager.group.clone());
         self.raft_runtime.spawn(stop.clone().run_until_cancelled_owned(watching));
+
         let running = run(settings, context, leadership, watchdog, stop.clone());
         let listener = self.listener;
         let task = tokio::spawn(async move {

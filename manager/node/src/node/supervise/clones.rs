@@ -19,7 +19,7 @@ use tracing::{error, info};
 use super::{Parts, Supervisor};
 use crate::node::{Manager, NodeExit};
 
-/// The interval between two looks for the original, while there is a reason for them.
+/// The interval between two checks for the original, while there is a reason to check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long another manager may take to name this member's address.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);

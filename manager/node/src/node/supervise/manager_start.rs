@@ -25,7 +25,9 @@ impl Supervisor {
             None if advertise.is_empty() && !files.has_raft_log()? => binder.for_join().await?,
             None => binder.for_restart(None).await?.0,
         };
-        // This node cannot answer: it does not lead.
+
+        // Leave this node out of the managers to join through: it does not lead, so it cannot
+        // answer.
         let own_id = security.identity().node_id;
         let known = || -> Vec<String> {
             let remotes = remotes.watch();
@@ -44,6 +46,7 @@ impl Supervisor {
             ManagerStart::Restart if !files.has_raft_log()? => ManagerStart::Rejoin(known()),
             start => start,
         };
+
         let advertise = match (advertise.is_empty(), &config.advertise) {
             (false, _) => advertise.clone(),
             (true, Some(advertise)) => advertise.with_default_port(remote.addr.port()),
@@ -55,6 +58,7 @@ impl Supervisor {
         if joins {
             files.begin_join()?;
         }
+
         let hostname = &config.hostname;
         let config = ManagerConfig {
             security: security.clone(),
@@ -73,6 +77,7 @@ impl Supervisor {
         let (manager, mut task) = Manager::start(config, start).await?;
         manager.access().audit.resume(hostname);
         files.end_join()?;
+
         // A restarted manager may have to wait for the others, but its operator needs access now.
         if waits && let Err(error) = manager.ready(founder).await {
             // The group may have removed it, after a demotion. That is handled like the end of any
@@ -81,7 +86,8 @@ impl Supervisor {
                 return Ok(task);
             }
             if joins {
-                // While its raft node runs: the group may need its vote to let it go.
+                // Leave while the raft node still runs: the group may need its vote for the
+                // removal.
                 let left = manager.leave_raft_group().await;
                 task.stop();
                 task.ended().await;
@@ -93,6 +99,7 @@ impl Supervisor {
             }
             return Err(error);
         }
+
         self.manager.send_replace(Some(manager));
         self.local.send_replace(Some(connect::unix(&self.parts.config.control)));
         Ok(task)

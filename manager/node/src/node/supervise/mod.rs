@@ -65,8 +65,7 @@ pub struct FirstManager {
     pub remote: Option<Remote>,
 }
 
-/// Starts a node. With a first manager it returns when that one is ready; the error of one that is
-/// not is the caller's.
+/// Starts a node. With a `first` manager, returns when that manager is ready, or with its error.
 pub async fn start(
     parts: Parts,
     first: Option<FirstManager>,
@@ -84,6 +83,7 @@ pub async fn start(
         leaving: CancellationToken::new(),
         agent_stop: CancellationToken::new(),
     };
+
     let first = match first {
         Some(FirstManager { start, remote }) => {
             let joins = matches!(start, ManagerStart::Join(_));
@@ -97,9 +97,9 @@ pub async fn start(
                     }
                     Some(manager)
                 }
-                // Without a log it had to ask the others. They may be away, or have demoted or
-                // removed this node. Its agent finds that out, and meanwhile the manager is tried
-                // again.
+                // A manager without a log has to join through the others. They may be down, or have
+                // demoted or removed this node. The agent finds that out, and meanwhile the start
+                // is retried.
                 Err(
                     error @ (NodeError::Join { .. }
                     | NodeError::Clone { .. }
@@ -115,6 +115,7 @@ pub async fn start(
         }
         None => None,
     };
+
     let Parts { config, files, security, key_file, remotes, advertise, .. } = &supervisor.parts;
     let renewals = Renewals::default();
     let hooks = IdentityHooks {
@@ -125,6 +126,7 @@ pub async fn start(
     let agent = agent(&config.hostname, hooks, local.clone(), remotes, files.remotes());
     let managers: Arc<dyn Managers> =
         Arc::new(RenewalManagers { remotes: Arc::clone(remotes), local, manager: manager.clone() });
+
     let node = Arc::new(Node {
         security: security.clone(),
         key_file: key_file.clone(),
@@ -145,7 +147,7 @@ pub async fn start(
 
 struct Supervisor {
     parts: Parts,
-    /// The last that the node had as a manager.
+    /// The last credentials that the node had as a manager. They are archived with its log.
     manager_credentials: Mutex<Credentials>,
     manager: watch::Sender<Option<Arc<Manager>>>,
     local: watch::Sender<Option<Channel>>,
@@ -157,7 +159,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    /// Runs only the agent, until the node gets its identity.
+    /// Runs only the agent, until the leader gives this clone the node's identity.
     async fn run_as_clone(self, agent: Agent, stop: CancellationToken) -> NodeExit {
         tokio::select! {
             exit = self.until_admitted(agent.watch()) => exit,
@@ -191,6 +193,7 @@ impl Supervisor {
             let stop = self.agent_stop.clone();
             async move { agent.run(stop).await }
         });
+
         let stop = stop.child_token();
         let exit = {
             let following = self.follow_role(first, session.clone(), &*managers, &renewals, &stop);
@@ -214,15 +217,17 @@ impl Supervisor {
                 }
             }
         };
+
         self.forget_manager();
         let exit = match exit {
             NodeExit::Removed { reason } => self.removed(reason).await,
             exit => exit,
         };
+
         renewing.abort();
         replacing.abort();
         self.agent_stop.cancel();
-        // Its end is only a matter of closing a connection.
+        // The agent only has to close its connection, so this is quick.
         let _ = agent_task.await;
         exit
     }

@@ -29,8 +29,8 @@ impl Supervisor {
             tokio::select! {
                 addrs = called_removed => {
                     let managers = enroll::Remotes::new(addrs);
-                    // A group that has a leader knows its members better than whoever refuses one
-                    // of them.
+                    // If this manager has a leader, it is still a member, whatever single peers
+                    // say.
                     let works = manager.as_ref().is_some_and(|manager| manager.has_leader());
                     if !works
                         && let Some(reason) = removal_reason(&managers, &self.parts.security).await
@@ -66,7 +66,7 @@ impl Supervisor {
         done.map_err(|error| NodeError::Ended(error.to_string()))?
     }
 
-    /// The cluster has removed the node.
+    /// Archives the log after the cluster has removed the node, and returns the exit to report.
     pub(super) async fn removed(&self, reason: String) -> NodeExit {
         match self.archive().await {
             Ok(None) => NodeExit::Removed { reason },

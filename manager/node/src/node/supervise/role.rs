@@ -35,7 +35,8 @@ impl Supervisor {
         renewals: &Renewals,
         stop: &CancellationToken,
     ) -> NodeExit {
-        // A manager's certificate without a running manager: its first start found no log.
+        // A manager's certificate without a running manager means that its first start found no
+        // log.
         let mut lost_log = first.is_none();
         let mut running = first;
         let mut was_worker = false;
@@ -43,6 +44,8 @@ impl Supervisor {
             if stop.is_cancelled() {
                 return NodeExit::Stopped;
             }
+
+            // While no manager runs, wait for the manager role, and start one.
             let Some(mut manager) = running.take() else {
                 if self.parts.security.identity().role == Role::Worker {
                     (was_worker, lost_log) = (true, false);
@@ -52,7 +55,8 @@ impl Supervisor {
                     () = role_becomes(&self.parts.security, Role::Manager) => {}
                     () = stop.cancelled() => return NodeExit::Stopped,
                 }
-                // Without a log it has to give up its raft id first.
+                // A manager that lost its log has to give up its raft ID first, which `Restart`
+                // does.
                 let next =
                     if lost_log { ManagerStart::Restart } else { ManagerStart::Join(Vec::new()) };
                 let started = tokio::select! {
@@ -84,6 +88,8 @@ impl Supervisor {
                 }
                 continue;
             };
+
+            // Wait until the manager ends, or has to be stopped.
             let exit = tokio::select! {
                 exit = manager.ended() => exit,
                 () = self.until_worker() => {
@@ -101,6 +107,7 @@ impl Supervisor {
                     manager.ended().await
                 }
             };
+
             self.forget_manager();
             match exit {
                 ManagerExit::Stopped => return NodeExit::Stopped,
@@ -130,7 +137,7 @@ impl Supervisor {
         }
     }
 
-    /// After the removal from the raft group: waits for the worker certificate. Returns a reason if
+    /// Waits for the worker certificate after a removal from the raft group. Returns a reason if
     /// the cluster has removed the node.
     async fn await_worker_role(
         &self,
@@ -153,7 +160,7 @@ impl Supervisor {
         None
     }
 
-    /// Resolves when the node is a worker; keeps the credentials that it has until then.
+    /// Resolves when the node is a worker. Until then, remembers its latest manager credentials.
     async fn until_worker(&self) {
         let security = &self.parts.security;
         let mut changes = security.watch();

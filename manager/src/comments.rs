@@ -1,7 +1,8 @@
-//! Comments behind the values of variables. systemd takes them for a part of the value.
+//! Removes comments after the values of `SKEP_` environment variables. systemd treats them as a
+//! part of the value.
 //!
-//! They are removed with a warning. A refusal would keep a daemon from starting after an unattended
-//! upgrade. No message has a value or its comment, because either may be a secret.
+//! They are removed with a warning, because an error would keep a daemon from starting after an
+//! unattended upgrade. No message quotes a value or its comment, because either may be a secret.
 
 use std::{env, io, os::unix::process::CommandExt as _, path::Path, process::Command};
 
@@ -13,8 +14,8 @@ const ADVICE: &str = "in /etc/default/skepd, put each comment on a line of its o
 struct Commented {
     name: String,
     bare_value: String,
-    /// Whether the whole value is an existing path. The `#` may be meant, or an earlier version has
-    /// put the node's state there.
+    /// Whether the whole value, with its comment, is an existing path. Then the `#` may be
+    /// intended, or an earlier version has put the node's state there.
     exists: bool,
 }
 
@@ -34,7 +35,7 @@ pub fn restart_without_comments() -> io::Result<()> {
     Err(command.args(env::args_os().skip(1)).exec())
 }
 
-/// A warning for each variable that has kept its comment.
+/// Returns a warning for each variable that has kept its comment.
 pub fn kept_comments() -> Vec<String> {
     let warning = |Commented { name, .. }: Commented| {
         format!(
@@ -53,8 +54,8 @@ fn commented() -> Vec<Commented> {
     variables.collect()
 }
 
-/// `None` if there is no comment. systemd drops the space after a closing quote, so the space on
-/// either side of the `#` counts.
+/// Returns the value without its comment, or `None` if it has none. systemd drops the space after a
+/// closing quote, so white space on either side of the `#` starts a comment.
 fn without_comment(value: &str) -> Option<&str> {
     let mut splits = value.match_indices('#').map(|(at, _)| (&value[..at], &value[at + 1..]));
     let (before, _) = splits.find(|(before, after)| {
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_comment_has_white_space_beside_its_sign() {
+    fn a_hash_starts_a_comment_only_next_to_white_space() {
         for (value, expected) in [
             ("/var/backups # NFS # old", Some("/var/backups")),
             ("json\t#for Loki", Some("json")),

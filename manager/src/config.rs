@@ -16,12 +16,12 @@ use crate::options::DaemonOptions;
 
 /// Maximum length of a host name (RFC 1035 §2.3.4).
 const HOSTNAME_LEN_MAX: usize = 253;
-/// In the folder of `--dir`.
+/// The name of the state folder in the folder of `--dir`.
 pub const STATE_FOLDER_NAME: &str = "state";
-/// In the folder of `--dir`.
+/// The name of the control socket in the folder of `--dir`.
 pub const CONTROL_SOCKET_NAME: &str = "control.sock";
 
-/// The configuration that these options describe, with the machine's name filled in.
+/// Builds the configuration that these options describe. The host name defaults to the machine's.
 pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
     let folder = options.dir.as_deref().map(path::absolute).transpose().context("--dir")?;
     let hostname = match (&options.hostname, folder.as_deref().and_then(Path::file_name)) {
@@ -33,11 +33,13 @@ pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
         (1..=HOSTNAME_LEN_MAX).contains(&hostname.len()),
         "the host name {hostname:?} is not usable: give --hostname with 1 to {HOSTNAME_LEN_MAX} characters"
     );
+
     // 0.0.0.0 is accepted, because the leader has replaced it for a node that joined with it.
     let advertise = options
         .advertise
         .as_ref()
         .map(|addr| resolved(addr).map_err(|error| anyhow!("--advertise {addr:?}: {error}")));
+
     let mut config = Config {
         state_dir: options.state_dir.clone(),
         listen: options.listen,
@@ -53,6 +55,7 @@ pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
         reserves_disk_space: !options.dev_manager,
         address: Default::default(),
     };
+
     if let Some(folder) = folder {
         config.state_dir = folder.join(STATE_FOLDER_NAME);
         config.control = folder.join(CONTROL_SOCKET_NAME);

@@ -62,7 +62,7 @@ const GROUPS: &str = "/etc/group";
 #[derive(Default)]
 pub struct Listeners {
     sockets: Vec<(UnixListener, SocketFile)>,
-    /// Beside the first socket.
+    /// The socket for the role `discovery`, which is beside the first of `sockets`.
     discovery: Option<(UnixListener, SocketFile)>,
     ports: Vec<(TcpListener, Option<TlsAcceptor>)>,
     engine: Option<PathBuf>,
@@ -108,6 +108,7 @@ pub async fn bind_activated(
             None => Ok(SocketFile::bind(path, None)?),
         })
         .await?;
+
     listeners.discovery = listeners.sockets.first().and_then(|(_, first)| {
         let bound =
             SocketFile::bind(&discovery_socket(first.path()), None).map_err(anyhow::Error::from);
@@ -117,6 +118,7 @@ pub async fn bind_activated(
             )
             .ok()
     });
+
     let served: Vec<PathBuf> = listeners
         .sockets
         .iter()
@@ -124,9 +126,11 @@ pub async fn bind_activated(
         .map(|(_, file)| file.path().to_owned())
         .collect();
     activated.reject_others(&served)?;
+
     let own: Vec<&Path> = served.iter().map(PathBuf::as_path).chain(activated.paths()).collect();
     listeners.engine = find_engine(&options.engine, &own)?;
     listeners.is_engine_auto = options.engine == EngineOption::Auto;
+
     if let (Some(engine), None) = (&listeners.engine, group) {
         listeners.engine_access = Some(EngineAccess::new(engine.clone(), served));
         return Ok(listeners);
@@ -150,6 +154,7 @@ async fn bind_addresses(
         container_access: options.container_access,
         ..Default::default()
     };
+
     if options.docker_api.is_empty() {
         match bind_socket(&default_socket(control)) {
             Ok(socket) => listeners.sockets.push(socket),
@@ -157,6 +162,7 @@ async fn bind_addresses(
             Err(error) => warn!(error = %format!("{error:#}"), "no socket for Docker's clients"),
         }
     }
+
     for address in &options.docker_api {
         match address {
             DockerAddress::None => {}
@@ -178,12 +184,13 @@ async fn bind_addresses(
     Ok(listeners)
 }
 
-/// Serves them until `shutdown`.
+/// Serves the Engine API on the listeners until `shutdown`.
 pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: CancellationToken) {
     run_boxed(listeners, path.into(), shutdown).await;
 }
 
-/// Boxed and not generic, so that callers in other crates do not compile the server again.
+/// Implements `run`. It is boxed and not generic, so that callers in other crates do not compile
+/// the server again.
 fn run_boxed(
     listeners: Listeners,
     path: RequestPath,
@@ -195,6 +202,7 @@ fn run_boxed(
 async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: CancellationToken) {
     let daemon = path.daemon().clone();
     let mut tasks = JoinSet::new();
+
     if let Some(engine) = listeners.engine.clone().filter(|_| !listeners.sockets.is_empty()) {
         let skep = listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
         let discovery = listeners.discovery.as_ref().map(|(_, file)| file.path().to_owned());
@@ -204,6 +212,7 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
             shutdown.clone(),
         ));
     }
+
     let backend = path.backend(Entrance::DockerSocket).with_replica({
         let daemon = daemon.clone();
         move || replica(&daemon)
@@ -215,17 +224,21 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
         }
         _ => None,
     });
+
     let mut server = Server::new(backend, listeners.engine.as_deref())
         .with_exec_folder(&path.daemon().config().control.with_file_name(EXEC_FOLDER));
-    // With another group than the engine's, a container could lose its access.
+    // Offer the socket to containers only if it has the group of the engine's socket. With another
+    // group, a container could lose its access.
     if listeners.engine_access.is_some() {
         let daemon = path.daemon().clone();
         server = server.with_container_socket(move || container_socket(&daemon));
     }
+
     let guarded =
         |entrance: Entrance| server.with_entrance(entrance.clone()).with_guard(guard(entrance));
     let for_users = port::attach(port::Servers { path: path.clone(), engine_api: server.clone() });
     tasks.spawn(shutdown.clone().run_until_cancelled_owned(for_users).map(drop));
+
     let mut files = Vec::new();
     if let Some((listener, file)) = listeners.discovery {
         tasks.spawn(serve(guarded(Entrance::DiscoverySocket), listener, shutdown.clone()));
@@ -243,6 +256,7 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
     if let Some(access) = listeners.engine_access {
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(access.follow()));
     }
+
     for (listener, tls) in listeners.ports {
         if let Ok(addr) = listener.local_addr() {
             info!(%addr, tls = tls.is_some(), "serving Docker's Engine API");
@@ -262,25 +276,26 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
             }
         };
     }
+
     while tasks.join_next().await.is_some() {}
 }
 
-/// The entrance of a TLS connection. Its subject is empty if the certificate, which TLS accepted,
-/// cannot be parsed.
+/// Returns the entrance of a TLS connection. Its subject is empty if the certificate, which TLS
+/// accepted, cannot be parsed.
 fn tls_entrance(stream: &TlsStream<TcpStream>) -> Entrance {
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let subject = certificate.and_then(certificate_subject).unwrap_or_default();
     Entrance::DockerTls { subject: subject.into() }
 }
 
-/// The daemon's socket as its engine finds it, while the daemon is a manager.
+/// Returns the path of the daemon's socket as its engine sees it, while the daemon is a manager.
 fn container_socket(daemon: &Daemon) -> Option<String> {
     let State::Active(node) = daemon.state() else { return None };
     let view = node.manager()?.view();
     label(view.get_text::<Node>(&node.paired_engine()?)?, SOCKET_LABEL).map(str::to_owned)
 }
 
-/// The store of the daemon's manager, if one is running.
+/// Returns the store of the daemon's manager, if one is running.
 fn replica(daemon: &Daemon) -> Option<Replica> {
     let State::Active(node) = daemon.state() else { return None };
     let manager = node.manager()?;
@@ -288,7 +303,7 @@ fn replica(daemon: &Daemon) -> Option<Replica> {
     Some(Replica { control: manager.stale_control(), objects: manager.objects(), leader })
 }
 
-/// The TLS configuration, if the options have a certificate. Clients must have one too.
+/// Builds the TLS configuration, if the options have a certificate. Clients must present one too.
 fn acceptor(options: &DockerOptions) -> anyhow::Result<Option<TlsAcceptor>> {
     let (Some(cert), Some(key), Some(ca)) =
         (&options.docker_api_tls_cert, &options.docker_api_tls_key, &options.docker_api_tls_ca)
@@ -298,7 +313,7 @@ fn acceptor(options: &DockerOptions) -> anyhow::Result<Option<TlsAcceptor>> {
     Ok(Some(tls::acceptor(cert, key, Some(ca))?))
 }
 
-/// The number of a group that is given by its name or its number.
+/// Resolves a group's name or number to its ID.
 fn group_id(group: &str) -> anyhow::Result<u32> {
     if let Ok(number) = group.parse() {
         return Ok(number);

@@ -69,6 +69,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
         activated.reject_waiting();
         error.exit()
     });
+
     let (format, level) = match &options.command {
         Some(Command::Dev(dev)) => (dev.log_format, &dev.log_level),
         Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
@@ -83,12 +84,14 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // Two long lists would otherwise keep both threads of a small machine from the heartbeats of
-    // workers.
+
+    // Encode and decode long messages off the runtime's workers. Two long lists would otherwise
+    // occupy both threads of a small machine, and delay the heartbeats of nodes.
     skep_proto::codec::run_long_messages_with(|work| match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
         _ => work(),
     });
+
     let result = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -145,6 +148,7 @@ async fn daemon(
     for warning in kept_comments() {
         warn!("{warning}");
     }
+
     let schedule = Schedule::new(&options.backups)?;
     let socket = control_socket::bind(&config.control).with_context(|| {
         format!("the control socket {} cannot be opened", config.control.display())
@@ -158,6 +162,7 @@ async fn daemon(
         ),
         None => None,
     };
+
     info!(
         version = env!("CARGO_PKG_VERSION"),
         state_dir = %config.state_dir.display(),
@@ -182,6 +187,7 @@ async fn daemon(
         tasks.spawn(metrics::serve(listener, daemon.clone(), shutdown.clone()));
     }
     tasks.spawn(actor);
+
     if !activated.is_empty() {
         // Clients that connected during a restart stay queued until the manager can answer them.
         let mut state = daemon.watch_state();
@@ -190,6 +196,7 @@ async fn daemon(
     }
     tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
     systemd::notify_ready();
+
     let entered = tokio::select! {
         result = enter(&daemon, options) => result,
         () = shutdown.cancelled() => Ok(()),
@@ -198,6 +205,7 @@ async fn daemon(
         error!(error = %format!("{error:#}"), "initializing or joining the swarm failed");
         shutdown.cancel();
     }
+
     while tasks.join_next().await.is_some() {}
     entered
 }
@@ -217,6 +225,7 @@ async fn enter(daemon: &Daemon, options: &DaemonOptions) -> anyhow::Result<()> {
         }
         return Ok(());
     }
+
     if options.init {
         let cluster = NewClusterOptions {
             default_address_pool: options.default_addr_pool.clone(),

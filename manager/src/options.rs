@@ -292,7 +292,7 @@ pub enum DevAction {
     CallAsWorker,
 }
 
-/// An address to listen on for other nodes; the port may be left out.
+/// Parses an address to listen on for other nodes; the port may be left out.
 fn listen(text: &str) -> Result<SocketAddr, InvalidValue> {
     match text.trim().parse::<IpAddr>() {
         Ok(ip) => Ok(SocketAddr::new(ip, MANAGER_PORT)),
@@ -300,7 +300,7 @@ fn listen(text: &str) -> Result<SocketAddr, InvalidValue> {
     }
 }
 
-/// An address to listen on: `IP:PORT`, `NAME:PORT`, or `:PORT` for every interface.
+/// Parses an address to listen on: `IP:PORT`, `NAME:PORT`, or `:PORT` for every interface.
 fn socket_addr(text: &str) -> Result<SocketAddr, InvalidValue> {
     let expected = || InvalidValue::new("write IP:PORT, for example 127.0.0.1:9323");
     let text = text.trim();
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_takes_a_token_and_excludes_founding() {
+    fn join_needs_a_token_and_conflicts_with_init() {
         let parse = |args: &[&str]| Options::try_parse_from([&["skepd"], args].concat());
         assert!(parse(&["--join", "10.0.0.1:2377", "--token", "T"]).is_ok());
         assert!(parse(&["--join", "10.0.0.1:2377"]).is_err());

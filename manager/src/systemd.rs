@@ -41,12 +41,12 @@ impl ActivatedSockets {
         Ok(ActivatedSockets(sockets))
     }
 
-    /// Whether systemd passed none.
+    /// Returns whether systemd passed no sockets.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// A listener for the socket at `path`, if systemd passed it.
+    /// Returns a listener for the socket at `path`, if systemd passed it.
     pub fn listener(&self, path: &Path) -> io::Result<Option<tokio::net::UnixListener>> {
         let found = self.0.iter().find(|(_, passed)| is_same_file(passed, path));
         found.map(|(listener, _)| duplicate(listener)).transpose()

@@ -5,7 +5,7 @@ use skep_backups::state::{EVERY_DEFAULT, KEEP_DEFAULT};
 
 use crate::options::{DaemonOptions, DockerAddress, EngineOption};
 
-/// Each such option, with the reason.
+/// Returns each given option that has no effect, with the reason.
 pub fn unused_options(options: &DaemonOptions) -> Vec<(&'static str, &'static str)> {
     let DaemonOptions { docker, backups, .. } = options;
     let has_tcp = docker.docker_api.iter().any(|api| matches!(api, DockerAddress::Tcp(_)));

@@ -26,9 +26,9 @@ pub struct MemberState {
     pub addr: String,
     /// Whether it leads, as far as this manager knows.
     pub leader: bool,
-    /// The last message to it got through; always true for this manager itself.
+    /// Whether the last message to the member got through; always true for this manager itself.
     pub reachable: bool,
-    /// It receives the log, and does not vote yet.
+    /// Whether the member is a learner, which receives the log and does not vote yet.
     pub learner: bool,
 }
 
@@ -45,7 +45,7 @@ pub enum RaftGroupError {
     /// Another manager leads, or there is no leader.
     #[error("this manager is not the leader of the raft group")]
     NotLeader,
-    /// The member is not one.
+    /// The group has no member with this raft ID.
     #[error("raft member {raft_id:x} is not part of the group")]
     UnknownMember {
         /// The id that was asked for.
@@ -64,7 +64,7 @@ pub enum RaftGroupError {
         /// Reachable members that the change needs.
         needed: usize,
     },
-    /// A member that understands SwarmKit's protocol alone is in the way.
+    /// A member is a stock manager, which rules out fast timing.
     #[error(
         "node {node_id} is a stock manager, which can be no member of a raft group with fast timing: demote it first"
     )]
@@ -72,7 +72,7 @@ pub enum RaftGroupError {
         /// The node it runs on.
         node_id: String,
     },
-    /// Anything else, in the words of the raft group.
+    /// Any other error, with the raft node's message.
     #[error("{0}")]
     Failed(String),
 }
@@ -98,14 +98,15 @@ pub trait RaftGroup: Send + Sync + 'static {
     fn own_raft_id(&self) -> u64;
     /// All members.
     fn members(&self) -> Vec<MemberState>;
-    /// How long this manager, as the leader, has heard nothing from a member. Time in which it
-    /// could not have heard it does not count.
+    /// Returns how long this manager, as the leader, has heard nothing from a member. Time in which
+    /// it could not have heard it does not count.
     fn silent_for(&self, raft_id: u64) -> Duration;
-    /// Whether the group would keep its quorum without this member. (SwarmKit: this manager and
-    /// reachable peers, without that member, must be at least (n-1)/2 + 1.)
+    /// Fails if the group would lose its quorum without this member. As in SwarmKit, this manager
+    /// and the reachable peers, without that member, must number at least (n-1)/2 + 1.
     fn check_removal(&self, raft_id: u64) -> Result<(), RaftGroupError>;
-    /// Returns when the leader counts no member whose disk hangs. The members of an idle group
-    /// check their disks only every few minutes.
+    /// Makes the members check their disks, and returns when the leader no longer counts any whose
+    /// disk hangs as reachable. The members of an idle group otherwise check only every few
+    /// minutes.
     async fn check_disks(&self);
     /// Removes a member for good. When the future is dropped the removal may still happen.
     async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError>;
@@ -113,8 +114,8 @@ pub trait RaftGroup: Send + Sync + 'static {
     async fn transfer(&self, to: Option<u64>) -> Result<(), RaftGroupError>;
     /// Returns once this manager's store holds every write that was acknowledged before the call.
     async fn read_barrier(&self) -> Result<(), RaftGroupError>;
-    /// Whether all members are managers of our own kind; asks each of them, so one that cannot be
-    /// reached is an error.
+    /// Fails unless all members are Skep managers. Each of them is asked, so one that cannot be
+    /// reached is an error too.
     async fn check_all_ours(&self) -> Result<(), RaftGroupError>;
     /// Tells the manager at this address that the swarm was restored from a backup, and returns
     /// what runs there.

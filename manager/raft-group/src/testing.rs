@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::{MemberState, RaftGroup, RaftGroupError};
 
-/// The members, and a log of requests.
+/// A fake raft group that holds a list of members, and records the requests made to it.
 pub struct TestGroup {
     own: u64,
     state: Mutex<State>,
@@ -26,7 +26,7 @@ struct State {
 }
 
 impl TestGroup {
-    /// Nodes with the raft ids 1, 2, …; the first is this manager.
+    /// Creates a group of these nodes, with the raft IDs 1, 2, …. The first is this manager.
     pub fn of(nodes: &[&str]) -> TestGroup {
         let member = |(i, node): (usize, &&str)| {
             let member = MemberState {
@@ -62,7 +62,7 @@ impl TestGroup {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Whether messages to a member get through from now on.
+    /// Sets whether messages to a member get through.
     pub fn set_reachable(&self, raft_id: u64, reachable: bool) {
         if let Some(member) = self.state.lock().members.get_mut(&raft_id) {
             member.reachable = reachable;
@@ -70,39 +70,39 @@ impl TestGroup {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Takes the vote from a member.
+    /// Makes a member a learner.
     pub fn set_learner(&self, raft_id: u64) {
         self.state.lock().members.entry(raft_id).and_modify(|member| member.learner = true);
     }
 
-    /// A member has been unreachable for this long.
+    /// Marks a member as having been unreachable for this long.
     pub fn set_silent_for(&self, raft_id: u64, silent_for: Duration) {
         self.state.lock().silent_for.insert(raft_id, silent_for);
         self.set_reachable(raft_id, false);
     }
 
-    /// Whether removals keep the quorum from now on.
+    /// Sets whether removals keep the quorum.
     pub fn set_removable(&self, removable: bool) {
         self.state.lock().removable = removable;
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// The node of a stock manager among the members.
+    /// Sets the node that is reported as a stock manager, if any.
     pub fn set_stock(&self, node_id: Option<&str>) {
         self.state.lock().stock = node_id.map(str::to_owned);
     }
 
-    /// Whether this manager can prove that it leads.
+    /// Sets whether this manager can prove that it leads, which read barriers need.
     pub fn set_leads(&self, leads: bool) {
         self.state.lock().leads = leads;
     }
 
-    /// The requests so far: "remove 2", "transfer".
+    /// Returns the requests so far, such as "remove 2" and "transfer".
     pub fn asked(&self) -> Vec<String> {
         self.state.lock().asked.clone()
     }
 
-    /// How many read barriers were asked for.
+    /// Returns how many read barriers were requested.
     pub fn barriers(&self) -> usize {
         self.state.lock().barriers
     }

@@ -53,7 +53,7 @@ async fn kill(group: &mut Group, name: Option<String>) -> anyhow::Result<String>
     }
     let (leader, status) = group.leader().await?;
     let pause_ms = killed_at.elapsed().as_millis();
-    // Only the leader knows how far the other members are.
+    // Point clients at the leader, because only it knows the progress of the other members.
     group.folder.link_to(&leader.control_socket())?;
     let leader = describe_leader(old_leader.as_deref(), &leader.name, status.term, pause_ms);
     Ok(format!("{killed}\n{leader}"))
@@ -206,7 +206,8 @@ async fn ask_to_join(channel: Channel) -> Result<(), Status> {
     RaftMembershipClient::new(channel).join(JoinRequest::default()).await.map(drop)
 }
 
-/// The manager's own words, if it has refused the call with this code.
+/// Returns the manager's error message, if it has refused the call with the expected code. Fails
+/// otherwise.
 fn refusal(result: Result<(), Status>, expected: Code) -> anyhow::Result<String> {
     match result {
         Err(status) if status.code() == expected => Ok(status.message().to_owned()),

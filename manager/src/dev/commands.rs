@@ -8,7 +8,8 @@ use skep_proto::skep::{
 };
 use tonic::{Code, transport::Channel};
 
-/// A simulated proxy has each file of routes. All other commands are refused.
+/// Answers a manager's command. Commands for the proxy succeed, as if it had each routes file. All
+/// other commands are refused.
 pub async fn answer(command: NodeCommand, channel: Channel) {
     let (output, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
     let _call = NodeLinksClient::new(channel).answer(frames).await;

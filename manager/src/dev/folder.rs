@@ -10,8 +10,8 @@ use skep_host::errln;
 
 use crate::{config::CONTROL_SOCKET_NAME, docker_api};
 
-/// Has a folder for each manager, and links to the sockets of one of them. It is deleted when it is
-/// dropped.
+/// The temporary folder, with a subfolder for each manager, and links to the sockets of one of
+/// them. Dropping it deletes the folder.
 pub struct Folder(PathBuf);
 
 impl Folder {

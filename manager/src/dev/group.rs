@@ -15,7 +15,7 @@ use super::{
 };
 
 pub struct Group {
-    /// In the order in which they have joined. Dropped before their folder.
+    /// The managers, in the order in which they have joined. They must be dropped before `folder`.
     pub managers: Vec<Manager>,
     pub launcher: Launcher,
     pub folder: Folder,
@@ -57,7 +57,7 @@ impl Group {
         Manager::create(&self.launcher, self.folder.path(), name).await
     }
 
-    /// The position of a manager in [`managers`](Self::managers).
+    /// Returns the position of a manager in [`managers`](Self::managers).
     pub fn position(&self, name: &str) -> anyhow::Result<usize> {
         self.managers.iter().position(|manager| manager.name == name).with_context(|| {
             let names: Vec<&str> = self.managers.iter().map(|manager| &*manager.name).collect();
@@ -120,7 +120,8 @@ impl Group {
     }
 }
 
-/// The socket that clients get in place of `linked`, if that is not of a running manager.
+/// Returns the socket that clients should use instead of `linked`, if the manager of that one no
+/// longer runs.
 fn replacement<'s>(linked: &Path, running: &'s [PathBuf]) -> Option<&'s PathBuf> {
     if running.iter().any(|socket| socket == linked) {
         return None;

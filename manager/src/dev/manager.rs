@@ -43,7 +43,7 @@ pub struct Launcher {
     pub log_level: String,
 }
 
-/// Dropping it kills its process.
+/// A manager's `skepd` process and folder. Dropping it kills the process.
 pub struct Manager {
     pub name: String,
     pub folder: PathBuf,
@@ -78,13 +78,15 @@ impl Manager {
                 command.env_remove(&name);
             }
         }
-        // It exits when this pipe closes. In its own process group, it does not get Ctrl-C.
+        // The child exits when its stdin closes. Its own process group keeps Ctrl-C from reaching
+        // it.
         command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).kill_on_drop(true);
         self.process = Some(command.spawn()?);
         Ok(())
     }
 
-    /// `None` if it was killed, as of the last call of [`reap`](Self::reap).
+    /// Returns the process ID, or `None` if the process had ended by the last call of
+    /// [`reap`](Self::reap).
     pub fn process_id(&self) -> Option<u32> {
         self.process.as_ref()?.id()
     }
@@ -101,7 +103,7 @@ impl Manager {
     /// Sends SIGSTOP.
     pub fn freeze(&self) {
         if let Some(pid) = self.process_id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            // An error means that it has ended.
+            // An error means that the process has already ended.
             let _ = kill_process(pid, Signal::STOP);
         }
     }
@@ -109,7 +111,7 @@ impl Manager {
     /// Sends SIGKILL, and waits until the process has ended.
     pub async fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // An error means that it has ended.
+            // An error means that the process has already ended.
             let _ = process.kill().await;
         }
     }
@@ -118,7 +120,7 @@ impl Manager {
         self.folder.join(CONTROL_SOCKET_NAME)
     }
 
-    /// The services of its control socket.
+    /// Returns a client for the services of the manager's control socket.
     pub fn backend(&self) -> Backend {
         Backend::new(connect::unix(&self.control_socket()))
     }
@@ -134,7 +136,8 @@ impl Manager {
         Ok(reply??.into_inner())
     }
 
-    /// Like each read of the cluster, this succeeds only when a quorum confirms the leader.
+    /// Reads the join tokens. Like each read of the cluster, this succeeds only when a quorum
+    /// confirms the leader.
     pub async fn join_tokens(&self) -> anyhow::Result<JoinTokens> {
         let mut control = self.backend().control();
         let reply = timeout(READ_TIMEOUT, control.list_clusters(ListClustersRequest::default()));

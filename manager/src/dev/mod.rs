@@ -35,7 +35,7 @@ const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The simulated nodes. Dropping it stops them.
 struct Workers {
-    /// Where they have joined.
+    /// The address of the manager through which they have joined.
     addr: String,
     token: String,
     /// The engines of the managers, and the other workers.
@@ -69,7 +69,7 @@ pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::R
     result
 }
 
-/// Returns only after an error.
+/// Starts the managers and workers, and serves actions. Returns only after an error.
 async fn run_swarm(options: &DevOptions, group: &mut Group) -> anyhow::Result<()> {
     let listener = socket::bind(&group.folder)?;
     group.init().await?;

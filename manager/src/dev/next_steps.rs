@@ -7,7 +7,7 @@ use skep_host::outln;
 use super::{Workers, demo, group::Group, usage};
 use crate::docker_api;
 
-/// What shows the raft group at work.
+/// The suggested commands that demonstrate the raft group.
 const MANAGER_STEPS: &str = "\
 The managers are real processes, and agree by Raft:
 
@@ -19,7 +19,7 @@ The managers are real processes, and agree by Raft:
     skepd dev call-as-worker        see a worker refused by the raft services
 ";
 
-/// `compose_file` is that of the demo.
+/// Prints how to use the swarm. `compose_file` is that of the demo, if it runs.
 pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
     let socket = &group.folder.control_socket();
     let [engines, others] = workers.fleets.each_ref().map(|fleet| fleet.workers().len());
@@ -34,11 +34,13 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
     if let Some(file) = compose_file {
         outln!("    export COMPOSE_FILE={}", quoted(file));
     }
+
     let program = group.launcher.program.with_file_name("skep");
     let search = env::var_os("PATH").unwrap_or_default();
     if let Some(line) = client_setup(&program, &search, env::var_os("CARGO").is_some()) {
         outln!("    {line}");
     }
+
     outln!(
         "    skep node ls\n\n\
          or with Docker's own client:\n\n    \
@@ -54,6 +56,7 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
     for manager in &group.managers {
         outln!("    {}", manager.control_socket().display());
     }
+
     if count > usage::NODES_MAX {
         outln!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
     }
@@ -66,7 +69,7 @@ pub fn print(group: &Group, workers: &Workers, compose_file: Option<&Path>) {
     outln!("\nCtrl-C stops it and deletes its folder.");
 }
 
-/// The line that lets a shell find the `skep` that belongs to this program, if it needs one.
+/// Returns the shell line that makes the `skep` beside this program available, if one is needed.
 fn client_setup(beside: &Path, search: &OsStr, is_run_by_cargo: bool) -> Option<String> {
     if is_run_by_cargo {
         return Some(

@@ -18,7 +18,7 @@ use super::{actions, folder::Folder, group::Group};
 use crate::options::DevAction;
 
 const SOCKET_NAME: &str = "dev.sock";
-/// An action is a few words.
+/// The maximum size of a request. An action is only a few words.
 const REQUEST_BYTES_MAX: u64 = 4096;
 /// Actions run one at a time, so a silent client must not keep the others waiting.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,7 +66,8 @@ async fn answer(
     actions::run(serde_json::from_slice(&request)?, group, fleets).await
 }
 
-/// The error with its causes. A gRPC status would print its code and its metadata too.
+/// Formats the error with its causes. Of a gRPC status only the message is used, without its code
+/// and metadata.
 fn error_text(error: &anyhow::Error) -> String {
     let causes = error.chain().map(|cause| match cause.downcast_ref::<Status>() {
         Some(status) => status.message().to_owned(),

@@ -20,13 +20,13 @@ use tokio::{
 
 use super::commands;
 
-/// Each reporting node takes another connection to every manager.
+/// The most nodes that report usage. Each takes another connection to every manager.
 pub const NODES_MAX: usize = 200;
 /// The load of a service rises and falls once in this time.
 const LOAD_PERIOD: Duration = Duration::from_secs(10 * 60);
 
-/// Reports for the first [`NODES_MAX`] workers. They begin with the engines of these `daemons`,
-/// which report in their engine's place. Never returns.
+/// Reports usage for the first [`NODES_MAX`] workers. The first workers are the engines of
+/// `daemons`, and each daemon reports for its engine. Never returns.
 pub async fn report(daemons: &[SecurityConfig], workers: impl Iterator<Item = &Worker>) {
     let (mut links, mut nodes, started) = (JoinSet::new(), Vec::new(), Instant::now());
     for (index, worker) in workers.take(NODES_MAX).enumerate() {
@@ -37,12 +37,14 @@ pub async fn report(daemons: &[SecurityConfig], workers: impl Iterator<Item = &W
         links.spawn(worker.link_as(reporter, reports, answer, rand::random()));
         nodes.push((worker, sender));
     }
+
     loop {
         let tasks = Vec::from_iter(nodes.iter().map(|(worker, _)| running_tasks(worker)));
         let mut replicas: HashMap<&str, f64> = HashMap::new();
         for task in tasks.iter().flatten() {
             *replicas.entry(&task.service_id).or_default() += 1.0;
         }
+
         let load = 1.0 + 0.5 * (TAU * started.elapsed().div_duration_f64(LOAD_PERIOD)).sin();
         let sample = |task: &Arc<TaskInfo>| TaskUsage {
             task_id: task.id.to_string(),
@@ -63,7 +65,7 @@ fn running_tasks(worker: &Worker) -> Vec<Arc<TaskInfo>> {
     tasks.filter(|(_, state)| *state == TaskState::Running).map(|(task, _)| task).collect()
 }
 
-/// The usage of a task that keeps about this many CPUs busy.
+/// Makes up the usage of a task that keeps about this many CPUs busy.
 fn usage(cpus: f64) -> ResourceUsage {
     let scaled = |per_cpu: f64| (per_cpu * cpus * rand::random_range(0.95..1.05)) as u64;
     ResourceUsage {

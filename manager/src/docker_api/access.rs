@@ -14,9 +14,11 @@ use tokio::{
 };
 use tracing::warn;
 
-/// An engine takes longer than this from creating its socket to starting a container.
+/// How often the engine's socket is checked. An engine takes longer than this from creating its
+/// socket to starting a container.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval while the socket's folder is watched. A mount over it causes no event.
+/// The interval of checks while inotify watches the socket's folder. They are still needed, because
+/// a mount over the folder causes no event.
 const WATCHED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Who may open a socket.
@@ -27,18 +29,18 @@ pub struct Access {
 }
 
 impl Access {
-    /// The owner, and the members of `group` if there is one.
+    /// Returns access for the owner, and for the members of `group` if there is one.
     pub fn for_group(group: Option<u32>) -> Access {
         Access { group, mode: if group.is_some() { 0o660 } else { 0o600 } }
     }
 
-    /// Reads it from a socket; `None` if there is no socket at `path`.
+    /// Reads the group and mode of a socket; `None` if there is no socket at `path`.
     pub fn of_socket(path: &Path) -> Option<Access> {
         let file = fs::metadata(path).ok().filter(|file| file.file_type().is_socket())?;
         Some(Access { group: Some(file.gid()), mode: file.mode() & 0o777 })
     }
 
-    /// Sets it on a socket.
+    /// Sets this group and mode on a socket.
     pub fn apply(self, socket: &Path) -> io::Result<()> {
         let current = fs::metadata(socket)?.gid();
         if self.group.is_some_and(|group| group != current) {
@@ -59,17 +61,17 @@ pub struct EngineAccess {
 }
 
 impl EngineAccess {
-    /// Copies it now, if the engine has its socket.
+    /// Copies the access once, if the engine's socket exists already.
     pub fn new(engine: PathBuf, sockets: Vec<PathBuf>) -> EngineAccess {
         let mut access = EngineAccess { engine, sockets, copied: None };
         access.copy();
         access
     }
 
-    /// Copies it whenever it changes. Never returns; safe to drop.
+    /// Copies the access whenever that of the engine's socket changes. Never returns; safe to drop.
     pub async fn follow(mut self) {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC);
-        // It is no pipe, but is read like one.
+        // tokio has no inotify type. Its pipe receiver can poll any non-blocking descriptor.
         let events = events.ok().and_then(|events| Receiver::from_owned_fd_unchecked(events).ok());
         loop {
             let watched = events.as_ref().filter(|events| self.watch_folder(events));
@@ -84,7 +86,8 @@ impl EngineAccess {
         }
     }
 
-    /// Whether each change of the socket causes an event from now on.
+    /// Watches the folder of the engine's socket. Returns whether each change of the socket causes
+    /// an event from now on.
     fn watch_folder(&self, events: &Receiver) -> bool {
         let changes = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB;
         let Some(folder) = self.engine.parent().filter(|_| !self.engine.is_symlink()) else {

@@ -17,7 +17,8 @@ const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker-engine.sock"];
 /// The snap package does not put `dockerd` on the search path.
 const SNAP_BIN: &str = "/snap/docker/current/bin";
 
-/// The engine's socket. `own` has the sockets of this daemon, which must exist already.
+/// Returns the path of the engine's socket, if an engine is used. `own` has the sockets of this
+/// daemon, which must exist already.
 pub fn find_engine(option: &EngineOption, own: &[&Path]) -> anyhow::Result<Option<PathBuf>> {
     match option {
         EngineOption::None => Ok(None),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use skep_client::backend::Backend;
 
-/// What the user can try.
+/// The suggested commands that are printed once the demo runs.
 pub const NEXT_STEPS: &str = "\
 The Compose project 'shop' is deployed:
 
@@ -34,7 +34,8 @@ Containers are simulated, with their logs and their load: the site answers no re
 volume has no files. 'skep exec' and backups of volumes need real engines.
 ";
 
-/// Starts all of it, and returns the project's Compose file, which is below `folder`.
+/// Deploys the project and the other services. Returns the project's Compose file, which is below
+/// `folder`.
 pub async fn start(backend: &Backend, folder: &Path) -> anyhow::Result<PathBuf> {
     let (file, ()) = tokio::try_join!(project::deploy(backend, folder), services::start(backend))?;
     Ok(file)

@@ -25,7 +25,8 @@ const EARLIER_IMAGE: &str = "example/api:2.3";
 const SITE: &str = "shop.example.org";
 const CERTIFICATE_LIFETIME: Duration = Duration::days(90);
 
-/// Returns the Compose file when its second deployment is complete.
+/// Deploys the proxy, and the project twice. Returns the Compose file when the second deployment is
+/// complete.
 pub async fn deploy(backend: &Backend, folder: &Path) -> anyhow::Result<PathBuf> {
     let proxy_file = folder.join("proxy.yaml");
     fs::write(&proxy_file, ProxyFile::default().text())?;
@@ -94,7 +95,7 @@ async fn wait(backend: &Backend, mut deployment: Deployment) -> anyhow::Result<(
     Ok(())
 }
 
-/// It is self-signed, so that the demo asks no CA.
+/// Imports a self-signed certificate for the site, so that the demo contacts no CA.
 async fn import_certificate(backend: &Backend) -> anyhow::Result<()> {
     let mut params = rcgen::CertificateParams::new([SITE.to_owned()])?;
     params.not_before = OffsetDateTime::now_utc() - Duration::HOUR;

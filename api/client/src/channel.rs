@@ -17,7 +17,7 @@ pub const BROWSER_ADDR: HeaderName = HeaderName::from_static("skep-browser-addr"
 /// The user on whose behalf calls are made.
 #[derive(Clone, Debug, Default)]
 pub struct OnBehalfOf {
-    /// Without one, calls have the rights of the connection.
+    /// The user's token. Without one, calls have the rights of the connection.
     pub token: Option<UserToken>,
     /// The browser's address, for the audit log.
     pub browser: Option<IpAddr>,
@@ -35,7 +35,8 @@ impl Channel {
     /// Returns a channel on the same connection whose calls are made on behalf of `user`.
     #[must_use]
     pub fn on_behalf_of(&self, user: &OnBehalfOf) -> Channel {
-        // A value that is not valid must not leave the call with the rights of the connection.
+        // An invalid value is replaced, not dropped: without the header, the call would have the
+        // rights of the connection.
         let value = |text: String| {
             HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("invalid"))
         };

@@ -17,19 +17,21 @@ use crate::backend::Backend;
 
 /// The most data in a frame.
 pub const CHUNK_BYTES: usize = 64 << 10;
-/// An exec always has keys that detach. The default would hold back Ctrl-P, which shells need.
+/// The keys that detach from an exec. An exec always has some, and the default ones would hold back
+/// Ctrl-P, which shells need.
 pub const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
 /// With this query, the operation `State` returns `ImageEntrypoint` and `ImageCmd` instead.
 pub const IMAGE_COMMAND_QUERY: &str = "image-command";
-/// With this query, it returns `Listeners`: the addresses on which the container accepts TCP.
+/// With this query, the operation `State` returns `Listeners`: the addresses on which the container
+/// accepts TCP.
 pub const LISTENERS_QUERY: &str = "listeners";
-/// Frames that wait for the connection.
+/// The most frames that are queued for the connection.
 const QUEUED_FRAMES: usize = 4;
 /// The largest response that is read whole.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// Starts a call. It ends when both halves are dropped; dropping the sender alone is no end of the
-/// input.
+/// Starts a call. It ends when both halves are dropped. Dropping only the sender does not signal
+/// the end of the input.
 pub async fn open(
     backend: &Backend,
     call: ContainerCall,
@@ -59,7 +61,7 @@ pub async fn ask(backend: &Backend, call: ContainerCall) -> Result<Vec<u8>, Stat
 pub struct FrameSender(mpsc::Sender<ContainerFrame>);
 
 impl FrameSender {
-    /// A sender, and the stream of `first` and all that is sent.
+    /// Returns a sender, and a stream that yields `first` and then every frame that is sent.
     pub fn new(first: Kind) -> (FrameSender, impl Stream<Item = ContainerFrame> + Send + 'static) {
         let (sender, mut receiver) = mpsc::channel(QUEUED_FRAMES);
         let mut first = Some(first.into());
@@ -90,7 +92,7 @@ impl FrameSender {
         true
     }
 
-    /// Sends all that `source` has, and then the end.
+    /// Sends everything that `source` yields, and then an end frame.
     pub async fn copy_from(&self, mut source: impl AsyncRead + Unpin) -> std::io::Result<()> {
         let mut buffer = BytesMut::new();
         loop {
@@ -118,7 +120,7 @@ impl From<Streaming<ContainerFrame>> for FrameReceiver {
 }
 
 impl FrameReceiver {
-    /// The head of the response.
+    /// Reads the response header.
     pub async fn head(&mut self) -> Result<ContainerHead, Status> {
         match self.next().await? {
             Kind::Head(head) => Ok(head),
@@ -126,7 +128,8 @@ impl FrameReceiver {
         }
     }
 
-    /// The head, unless it is that of an error of the engine.
+    /// Reads the response header. Turns an HTTP status of 400 or above into an error with the
+    /// engine's message.
     pub async fn success(&mut self) -> Result<ContainerHead, Status> {
         #[derive(Default, serde::Deserialize)]
         struct EngineError {
@@ -150,7 +153,7 @@ impl FrameReceiver {
         ))
     }
 
-    /// The next data; `None` at the end.
+    /// Reads the next piece of data; `None` at the end.
     pub async fn data(&mut self) -> Result<Option<Bytes>, Status> {
         match self.next().await? {
             Kind::Data(data) => Ok(Some(data)),
@@ -159,7 +162,7 @@ impl FrameReceiver {
         }
     }
 
-    /// All remaining data.
+    /// Reads all remaining data.
     pub async fn body(&mut self) -> Result<Vec<u8>, Status> {
         let mut body = Vec::new();
         while let Some(data) = self.data().await? {
@@ -173,7 +176,7 @@ impl FrameReceiver {
         Ok(body)
     }
 
-    /// The remaining data as a stream, which fails if the end is missing.
+    /// Turns the remaining data into a stream, which fails if the end frame is missing.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Status>> + Send + 'static {
         stream::try_unfold(self, |mut receiver| async {
             Ok(receiver.data().await?.map(|data| (data, receiver)))

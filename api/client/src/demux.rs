@@ -1,13 +1,13 @@
-//! The output of a command without a terminal: the engine sends both streams in one, each piece
-//! behind a header.
+//! Demultiplexes the output of a command without a terminal. The engine sends stdout and stderr in
+//! one stream, each piece behind a header.
 
 use bytes::{Buf as _, Bytes};
 use skep_proto::swarmkit::LogStream;
 
-/// The stream, three zeros, and the length.
+/// The length of a frame header: the stream's number, three zeros, and the length of the data.
 const HEADER_BYTES: usize = 8;
 
-/// Splits data into the pieces of the two streams, wherever it was cut.
+/// Splits data into pieces of stdout and stderr. The input may be cut at any byte.
 #[derive(Default)]
 pub struct Demux {
     header: Vec<u8>,
@@ -17,7 +17,7 @@ pub struct Demux {
 }
 
 impl Demux {
-    /// Takes the next piece from `data`; `None` when that is used up.
+    /// Takes the next piece from `data`. Returns `None` when `data` is used up.
     pub fn next(&mut self, data: &mut Bytes) -> Option<(LogStream, Bytes)> {
         while self.missing == 0 {
             let count = (HEADER_BYTES - self.header.len()).min(data.len());

@@ -9,7 +9,8 @@ use crate::entrance::Entrance;
 /// Who made a call. It is an extension of the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
-    /// Whoever may use an entrance that is guarded by the system or by the operator's own CA.
+    /// A client of an entrance that is guarded by the system's permissions or by the operator's own
+    /// CA. It has all rights.
     Root,
     /// A client of the discovery socket.
     Discovery,
@@ -25,7 +26,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// The identity of a client that shows no credential.
+    /// Returns the identity of a client that presents no credential.
     pub fn of_entrance(entrance: &Entrance) -> Identity {
         match entrance {
             Entrance::ControlSocket
@@ -39,7 +40,7 @@ impl Identity {
         }
     }
 
-    /// The identity in the value of an `Authorization` header.
+    /// Parses the identity from the value of an `Authorization` header.
     pub fn of_authorization(value: &[u8]) -> Identity {
         let parts = std::str::from_utf8(value).ok().and_then(|text| text.split_once(' '));
         let token = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
@@ -49,7 +50,7 @@ impl Identity {
         }
     }
 
-    /// The identity in a certificate that TLS has verified.
+    /// Reads the identity from a certificate that TLS has verified.
     pub fn of_certificate(der: &[u8]) -> Identity {
         match user_of_certificate(der) {
             Some(name) => Identity::User { name: name.into(), digest: credential_digest(der) },
@@ -67,7 +68,7 @@ impl Identity {
         }
     }
 
-    /// The name that is stored with what it writes; empty for root.
+    /// Returns the name that is stored as the author of this identity's writes; empty for root.
     pub fn author(&self) -> &str {
         if *self == Identity::Root { "" } else { self.name() }
     }

@@ -2,8 +2,8 @@
 
 use percent_encoding::percent_decode_str;
 
-/// The first value of a parameter. As in Docker's engine, its name may be encoded too, and a pair
-/// with a semicolon or a malformed escape does not count.
+/// Returns the first value of a query parameter. As in Docker's engine, its name may be encoded
+/// too, and a pair with a semicolon or a malformed escape is ignored.
 pub fn parameter(query: &str, name: &str) -> Option<String> {
     let decoded =
         |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();

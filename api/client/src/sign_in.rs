@@ -24,7 +24,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// An attempt with a new secret.
+    /// Starts an attempt with a new random secret.
     pub fn new(provider: String, redirect_uri: String) -> Attempt {
         Attempt {
             provider,
@@ -33,7 +33,7 @@ impl Attempt {
         }
     }
 
-    /// Asks for the provider's page.
+    /// Builds the request for the URL of the provider's sign-in page.
     pub fn url_request(&self) -> GetSignInUrlRequest {
         GetSignInUrlRequest {
             provider: self.provider.clone(),
@@ -44,12 +44,13 @@ impl Attempt {
         }
     }
 
-    /// Whether a browser that returns with this query was sent by this attempt.
+    /// Returns whether a browser that comes back with this query was sent by this attempt.
     pub fn is_own(&self, query: &str) -> bool {
         parameter(query, "state") == Some(self.derived("state"))
     }
 
-    /// The request that completes the sign-in, from the query with which the browser has returned.
+    /// Builds the request that completes the sign-in, from the query with which the browser has
+    /// returned.
     pub fn sign_in_request(&self, query: &str) -> Result<SignInRequest, SignInError> {
         if !self.is_own(query) {
             return Err(SignInError::OtherAttempt);
@@ -72,13 +73,13 @@ impl Attempt {
         })
     }
 
-    /// Asks for a code that the person enters on another device.
+    /// Builds the request for a code that the person enters on another device.
     pub fn device_code_request(&self) -> GetDeviceCodeRequest {
         let GetSignInUrlRequest { provider, code_challenge, .. } = self.url_request();
         GetDeviceCodeRequest { provider, code_challenge }
     }
 
-    /// The request that completes the sign-in once the person has entered that code.
+    /// Builds the request that completes the sign-in once the person has entered the device code.
     pub fn device_sign_in_request(&self, device_code: String) -> SignInRequest {
         SignInRequest {
             provider: self.provider.clone(),

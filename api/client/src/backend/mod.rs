@@ -71,7 +71,7 @@ impl fmt::Debug for Backend {
 }
 
 impl Backend {
-    /// `services` answers as a manager's control socket does.
+    /// Creates a backend over `services`, which must answer as a manager's control socket does.
     pub fn new<S>(services: S) -> Backend
     where
         S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + Sync + 'static,
@@ -94,7 +94,8 @@ impl Backend {
         self.with_extension(entrance)
     }
 
-    /// Sets who makes all calls, in the same way.
+    /// Sets the identity of all calls, in place of an earlier one. Only services in this process
+    /// see it.
     #[must_use]
     pub fn with_identity(self, identity: Identity) -> Backend {
         self.with_extension(identity)
@@ -119,61 +120,62 @@ impl Backend {
         Backend { leading: Arc::new(leading), ..self }
     }
 
-    /// The cluster's objects, if the manager of this process leads.
+    /// Returns a client for the cluster's objects, if the manager of this process leads.
     pub fn leading(&self) -> Option<Swarm> {
         (self.leading)().map(|_| self.control())
     }
 
-    /// The cluster's objects.
+    /// Returns a client for the cluster's objects.
     pub fn control(&self) -> Swarm {
-        // What one manager sends to itself needs no bound of its own.
+        // Messages that a manager sends to itself need no size limit.
         let client = ControlClient::with_interceptor(self.services.clone(), Deadline)
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(usize::MAX);
         Swarm::new(client, self.services.clone(), self.leading.clone())
     }
 
-    /// The daemon's lifecycle. Its calls have no deadline, because a join may take long.
+    /// Returns a client for the daemon's lifecycle. Its calls have no deadline, because a join may
+    /// take long.
     pub fn daemon(&self) -> DaemonClient<Services> {
         DaemonClient::new(self.services.clone())
     }
 
-    /// Who the caller is.
+    /// Returns a client for signing in, and for the caller's identity.
     pub fn authentication(&self) -> AuthenticationClient<Services> {
         AuthenticationClient::new(self.services.clone())
     }
 
-    /// The certificates of sites.
+    /// Returns a client for the certificates of sites.
     pub fn certificates(&self) -> CertificatesClient<Services> {
         CertificatesClient::new(self.services.clone())
     }
 
-    /// The containers of tasks.
+    /// Returns a client for calls to the containers of tasks.
     pub fn containers(&self) -> ContainersClient<Services> {
         ContainersClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// The deployments of stacks.
+    /// Returns a client for the deployments of stacks.
     pub fn deployments(&self) -> DeploymentsClient<InterceptedService<Services, Deadline>> {
         DeploymentsClient::with_interceptor(self.services.clone(), Deadline)
     }
 
-    /// Sticky slots, canaries, revisions and scheduled jobs.
+    /// Returns a client for sticky slots, canaries, revisions and scheduled jobs.
     pub fn workloads(&self) -> WorkloadsClient<InterceptedService<Services, Deadline>> {
         WorkloadsClient::with_interceptor(self.services.clone(), Deadline)
     }
 
-    /// Logs of tasks.
+    /// Returns a client for the logs of tasks.
     pub fn logs(&self) -> LogsClient<Services> {
         LogsClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// A client for the address usage of networks.
+    /// Returns a client for the address usage of networks.
     pub fn networks(&self) -> NetworksClient<Services> {
         NetworksClient::new(self.services.clone())
     }
 
-    /// Changes of objects.
+    /// Returns a client that watches changes of objects.
     pub fn watch(&self) -> WatchClient<Services> {
         WatchClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }

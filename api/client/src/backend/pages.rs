@@ -35,7 +35,7 @@ pub struct Found<T> {
 }
 
 impl<T: Paged> Found<T> {
-    /// `shown` turns the copy of a stored object into what clients may see.
+    /// Wraps stored objects. `shown` turns the copy of one into what clients may see.
     pub fn new(objects: Vec<Arc<T>>, shown: fn(T) -> T) -> Self {
         Found { objects: objects.into_iter(), shown }
     }
@@ -70,7 +70,7 @@ pub trait Paged: Clone + Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Found<Self>, Status>>;
     fn response(objects: Vec<Self>) -> Self::Response;
     fn objects(response: Self::Response) -> Vec<Self>;
-    /// The size of the data that lists show of it.
+    /// Returns the size of this object's data in a list, which counts towards the size of a page.
     fn data_bytes(&self) -> usize {
         0
     }
@@ -123,8 +123,8 @@ pub struct FirstPage<T: Paged> {
 }
 
 impl Backend {
-    /// The first page of a list, and the others if there are any. `None` if only the leader can be
-    /// asked.
+    /// Returns the first page of a list from the local store, with a handle for the others. Returns
+    /// `None` if the caller has to ask the leader instead.
     pub async fn pages<T: Paged>(
         &self,
         request: T::Request,
@@ -151,8 +151,8 @@ impl Backend {
 }
 
 impl<T: Paged> Pages<T> {
-    /// The next page, after other tasks of the runtime have had their turn. It is empty if the user
-    /// may see none of it.
+    /// Yields to other tasks of the runtime, and returns the next page, or `None` at the end. A
+    /// page is empty if the user may see none of it.
     pub async fn next_page(&mut self) -> Result<Option<Vec<T>>, Status> {
         if self.rest.objects.len() == 0 {
             return Ok(None);

@@ -8,13 +8,13 @@ use tonic::Status;
 
 use super::{Backend, FindObjects, Swarm};
 
-/// A leader with a quorum answers a small read within milliseconds.
+/// The timeout of a leader check. A leader with a quorum answers a small read within milliseconds.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How far the store of a manager has followed the log.
 #[tonic::async_trait]
 pub trait StoreVersion: Send + Sync {
-    /// A number that each write changes.
+    /// Returns a number that each write changes.
     fn version(&self) -> u64;
     /// Waits until the store has every acknowledged write. Fails unless a leader confirms that
     /// promptly.
@@ -47,7 +47,7 @@ impl Backend {
         (self.replica)()
     }
 
-    /// A backend that reads objects from the local replica, if there is one.
+    /// Returns a backend that reads objects from the local replica, if there is one.
     pub fn stale(&self) -> Backend {
         let replica = self.replica.clone();
         self.clone().with_leading(move || replica().map(|replica| replica.control))

@@ -12,14 +12,14 @@ use tonic::{Code, Response, Status, service::interceptor::InterceptedService};
 use super::{ANSWER_TIMEOUT, Deadline, Leading, Services, direct};
 use crate::machines::StoredNodes;
 
-/// How often a read that waits checks whether this manager still leads. If not, the gateway takes
-/// the call: it waits for the next leader.
+/// How often a pending direct read checks whether this manager still leads. If not, the read is
+/// repeated through the gateway, which waits for the next leader.
 const LEADING_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 type Client = ControlClient<InterceptedService<Services, Deadline>>;
 
-/// A client for the objects of the cluster. Its calls end in 20 seconds. Where this process leads,
-/// its reads are direct calls.
+/// A client for the objects of the cluster. Its calls time out after 20 seconds. While this process
+/// leads, its reads are direct calls.
 pub struct Swarm {
     pub(super) client: Client,
     services: Services,
@@ -31,7 +31,8 @@ impl Swarm {
         Swarm { client, services, leading }
     }
 
-    /// The answer of the manager in this process; `None` if it may have lost its leadership.
+    /// Awaits a read from the manager in this process. Returns `None` if that manager may have lost
+    /// its leadership.
     async fn while_leading<T>(
         &self,
         read: impl Future<Output = Result<T, Status>>,

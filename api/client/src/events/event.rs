@@ -38,12 +38,14 @@ impl ObjectEvent {
             WatchActionKind::WatchActionRemove => "remove",
             WatchActionKind::WatchActionUnknown => return None,
         };
+
         let object = event.object.as_ref().and_then(|o| o.object.as_ref())?;
         let ObjectIdentity { kind, mut id, name, meta } = identity(object);
-        // A running deployment stores its progress twice a second.
+        // Skip Skep's own records: a running deployment stores its progress twice a second.
         if matches!(object, Of::Resource(_) | Of::Extension(_)) && skep_records::is_reserved(name) {
             return None;
         }
+
         let mut attributes = BTreeMap::new();
         if !name.is_empty() {
             attributes.insert("name".to_owned(), name.to_owned());
@@ -52,6 +54,7 @@ impl ObjectEvent {
         {
             attributes.insert("name".to_owned(), skep_objects::names::task(task));
         }
+
         match (object, event.old_object.as_ref().and_then(|old| old.object.as_ref())) {
             (Of::Node(new), Some(Of::Node(old))) => attributes.extend(node_changes(old, new)),
             (Of::Service(new), Some(Of::Service(old))) => {
@@ -71,6 +74,7 @@ impl ObjectEvent {
             }
             _ => {}
         }
+
         // A paired daemon contributes only the role to the node that clients see.
         if let Of::Node(node) = object
             && let Some(engine) = pairing::label(node, pairing::ENGINE_LABEL)
@@ -78,12 +82,13 @@ impl ObjectEvent {
             attributes.get("role.new")?;
             id = engine;
         }
+
         let at = meta.as_ref().and_then(|m| m.updated_at).filter(|_| action != "remove");
         Some(ObjectEvent { kind, action, id: id.to_owned(), attributes, at })
     }
 }
 
-/// Returns the event in Docker's format.
+/// Serializes the event in Docker's format.
 impl Serialize for ObjectEvent {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let at = self.at.unwrap_or_default();
@@ -161,7 +166,7 @@ fn identity(object: &Of) -> ObjectIdentity<'_> {
     ObjectIdentity { kind, id, name, meta }
 }
 
-/// The attributes of a node that changed, with their old and new values.
+/// Returns the attributes of a node that changed, with their old and new values.
 fn node_changes(old: &Node, new: &Node) -> BTreeMap<String, String> {
     let role =
         |n: &Node| words::role(n.spec.as_ref().map(|s| s.desired_role()).unwrap_or_default());
@@ -179,7 +184,8 @@ fn node_changes(old: &Node, new: &Node) -> BTreeMap<String, String> {
     changes(table.map(|(what, old, new)| (what, old.to_owned(), new.to_owned())))
 }
 
-/// The move that a task is to make since this change, or that it was made for: `drain,from=NODE`.
+/// Returns the move that this change plans for a task, or for which a new task was created, such as
+/// `drain,from=NODE`.
 fn task_move(old: Option<&Task>, new: &Task) -> Option<String> {
     let planned = TaskMove::planned(new);
     let task_move = match old {
@@ -189,7 +195,7 @@ fn task_move(old: Option<&Task>, new: &Task) -> Option<String> {
     task_move.map(|task_move| task_move.to_string())
 }
 
-/// The attributes of a service that changed.
+/// Returns the attributes of a service that changed, with their old and new values.
 fn service_changes(old: &Service, new: &Service) -> BTreeMap<String, String> {
     let image = |service: &Service| {
         let container = service.task_spec().and_then(|task| task.container());

@@ -112,7 +112,7 @@ impl EventStream {
         })
     }
 
-    /// Whether the manager held all changes that were asked for.
+    /// Returns whether the manager still held all changes that were asked for.
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
@@ -129,6 +129,7 @@ impl EventStream {
             if self.window.is_over() {
                 return Ok(None);
             }
+
             let wait_max = match &self.until {
                 _ if self.window.is_replay() => Some(REPLAY_IDLE_TIMEOUT),
                 Some(until) => Some(time_until(until) + REPLAY_IDLE_TIMEOUT),
@@ -138,6 +139,7 @@ impl EventStream {
                 None => Some(self.stream.message().await),
                 Some(wait_max) => timeout(wait_max, self.stream.message()).await.ok(),
             };
+
             match message {
                 None => {
                     self.ready.extend(self.window.replayed());
@@ -247,13 +249,13 @@ async fn versions(backend: &Backend, since: &Timestamp) -> Result<Versions, Stat
     Ok(Versions { before, after })
 }
 
-/// How long it is until `time`; zero if it is past.
+/// Returns the duration until `time`; zero if it is past.
 pub fn time_until(time: &Timestamp) -> Duration {
     let time = SystemTime::try_from(*time).unwrap_or(UNIX_EPOCH);
     time.duration_since(SystemTime::now()).unwrap_or_default()
 }
 
-/// Nanoseconds since 1970.
+/// Converts a timestamp to nanoseconds since 1970.
 pub fn unix_nanos(time: Timestamp) -> i64 {
     time.seconds.saturating_mul(1_000_000_000).saturating_add(time.nanos.into())
 }

@@ -18,7 +18,7 @@ pub const REVISION: &str = "revision";
 pub const RUN: &str = "run";
 pub const AUTOSCALE: &str = "autoscale";
 
-/// Selects the resources that have events of this kind; `None` for SwarmKit's kinds.
+/// Returns the filter for the resources that have events of this kind; `None` for SwarmKit's kinds.
 pub fn filter(kind: &str) -> Option<SelectBy> {
     let prefix = match kind {
         REVISION => name::<ServiceRevision>(&[""; 0]),
@@ -31,16 +31,18 @@ pub fn filter(kind: &str) -> Option<SelectBy> {
     Some(SelectBy { by: Some(By::NamePrefix(prefix)) })
 }
 
-/// The events in a change of a resource.
+/// Converts a change of one of Skep's records to its events.
 pub fn events(event: &Event) -> Vec<ObjectEvent> {
     if let Some(event) = volumes::event(event) {
         return vec![event];
     }
+
     let is_removal = event.action() == WatchActionKind::WatchActionRemove;
     let Some(new) = resource(event.object.as_ref()).filter(|_| !is_removal) else {
         return Vec::new();
     };
     let at = new.meta.and_then(|meta| meta.updated_at);
+
     if let Ok(replaced) = decode::<ServiceRevision>(new) {
         let attributes =
             [("number".to_owned(), replaced.number.saturating_add(1).to_string())].into();
@@ -52,6 +54,7 @@ pub fn events(event: &Event) -> Vec<ObjectEvent> {
             at,
         }];
     }
+
     if let Ok(record) = decode::<Autoscaling>(new) {
         let old = resource(event.old_object.as_ref()).and_then(|old| decode(old).ok());
         let (action, attributes) = autoscale_change(&old.unwrap_or_default(), &record);
@@ -63,6 +66,7 @@ pub fn events(event: &Event) -> Vec<ObjectEvent> {
             at,
         }];
     }
+
     let Ok(JobSchedule { service_id, runs, .. }) = decode(new) else { return Vec::new() };
     let old = resource(event.old_object.as_ref())
         .and_then(|old| decode::<JobSchedule>(old).ok())

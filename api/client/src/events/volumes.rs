@@ -13,11 +13,13 @@ use super::{ObjectEvent, records::resource};
 pub const PIN: &str = "volume-pin";
 pub const OPERATION: &str = "volume-operation";
 
-/// The event in a change of a resource. Locks and progress make none.
+/// Converts a change of a pin or of a volume operation to an event. Changes of locks and progress
+/// give none.
 pub fn event(event: &Event) -> Option<ObjectEvent> {
     let new = resource(event.object.as_ref())?;
     let is_removal = event.action() == WatchActionKind::WatchActionRemove;
     let at = new.meta.and_then(|meta| meta.updated_at).filter(|_| !is_removal);
+
     if let Ok(pin) = decode::<VolumePin>(new) {
         let attributes = attributes([("node", &pin.hostname), ("service", &pin.service_name)]);
         let action = if is_removal { "remove" } else { "create" };
@@ -30,6 +32,7 @@ pub fn event(event: &Event) -> Option<ObjectEvent> {
             at,
         });
     }
+
     let new = decode::<VolumeOperation>(new).ok().filter(|_| !is_removal)?;
     let old =
         resource(event.old_object.as_ref()).and_then(|old| decode::<VolumeOperation>(old).ok());

@@ -1,8 +1,8 @@
 //! Selects the changes between two times. Pure.
 //!
-//! A stream that begins in the past replays changes from before the first too, and does not say
-//! when an object was removed. A removal happened between the changes around it, so it is held back
-//! until the next one comes.
+//! A stream that begins in the past also replays changes from before the start of the window, and
+//! does not say when an object was removed. A removal happened between the changes around it, so it
+//! is held back until the next change arrives.
 
 use skep_proto::prost_types::Timestamp;
 
@@ -79,7 +79,7 @@ impl Window {
         self.take_removals()
     }
 
-    /// The removals that were held back, with the time of the change before them.
+    /// Takes the removals that were held back, and gives them the time of the change before them.
     fn take_removals(&mut self) -> Vec<ObjectEvent> {
         let at = Some(self.latest);
         self.removals.drain(..).map(|event| ObjectEvent { at, ..event }).collect()
@@ -99,7 +99,7 @@ mod tests {
         Timestamp { seconds, nanos: 0 }
     }
 
-    /// "5 a" for an update of `a` at 5, "- a" for its removal.
+    /// Parses an event: "5 a" for an update of `a` at 5, "- a" for its removal.
     fn event(text: &str) -> ObjectEvent {
         let (time, id) = text.split_once(' ').unwrap();
         let action = if time == "-" { "remove" } else { "update" };
@@ -111,7 +111,8 @@ mod tests {
         events.iter().map(|e| format!("{} {} {}", e.at.unwrap().seconds, e.action, e.id)).collect()
     }
 
-    /// What is shown of a stream that is opened at 100, with a clock that stands at 200.
+    /// Passes a stream through a window that is opened at 100, with the clock at 200. Returns the
+    /// shown events, and whether the window is over.
     fn through(since: Option<i64>, until: Option<i64>, stream: &[&str]) -> (Vec<String>, bool) {
         let mut window = Window::new(since.map(at), until.map(at), at(100));
         let mut found: Vec<_> =

@@ -41,19 +41,19 @@ impl Machine {
     }
 }
 
-/// The machine that has a node with this ID.
+/// Returns the machine that has a node with this ID.
 pub async fn get(api: &mut impl StoredNodes, id: &str) -> Result<Option<Node>, Status> {
     let Machine { node, daemon } = Machine::read(api, id).await?;
     Ok(present(node, daemon.as_ref()))
 }
 
-/// The machines that pass the filters. The ID and the name of either node match; labels are those
-/// of the engine's node.
+/// Lists the machines that pass the filters. A filter by ID or name matches either node of a pair;
+/// a filter by label matches only the engine's node.
 pub async fn list(api: &mut impl StoredNodes, mut filters: Filters) -> Result<Vec<Node>, Status> {
     let roles = std::mem::take(&mut filters.roles);
     let by_labels = !(filters.labels.is_empty() && filters.node_labels.is_empty());
-    // With other filters, one node of a pair could have the role while only the other one passes
-    // those.
+    // Let the manager filter by role only if there are no other filters. Otherwise one node of a
+    // pair could have the role, while only the other passes the remaining filters.
     if filters == Filters::default() {
         filters.roles.clone_from(&roles);
     }
@@ -74,7 +74,7 @@ pub async fn list(api: &mut impl StoredNodes, mut filters: Filters) -> Result<Ve
     Ok(machines)
 }
 
-/// The partners of the nodes that are not in the list themselves.
+/// Fetches the partners of these nodes that are not in the list themselves.
 async fn missing_partners(
     api: &mut impl StoredNodes,
     nodes: &[Node],

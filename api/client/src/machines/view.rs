@@ -9,27 +9,27 @@ use skep_proto::{
     swarmkit::{Node, NodeRole},
 };
 
-/// Whether clients see the two as one node. An engine that is a manager itself, as during a
-/// takeover, has its own vote in the raft group, so both are shown.
+/// Returns whether clients see the daemon and the engine as one node. An engine that is a manager
+/// itself, as during a takeover, has its own vote in the raft group, so both are shown.
 pub(super) fn is_one_node(daemon: &Node, engine: &Node) -> bool {
     is_pair(daemon, engine)
         && engine.role() == NodeRole::Worker
         && engine.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Worker)
 }
 
-/// The ID under which clients see a stored node. `partner` is the node that it names as the other
-/// half of its pair.
+/// Returns the ID under which clients see a stored node. `partner` is the node that it names as the
+/// other half of its pair.
 pub fn machine_id<'a>(node: &'a Node, partner: Option<&'a Node>) -> &'a str {
     &partner.filter(|engine| is_one_node(node, engine)).unwrap_or(node).id
 }
 
-/// The ID under which clients see the machine of this daemon.
+/// Returns the ID under which clients see the machine of this daemon.
 pub fn own_id(status: &GetStatusResponse) -> &str {
     if status.engine_node_id.is_empty() { &status.node_id } else { &status.engine_node_id }
 }
 
-/// What clients see of a stored node: nothing of a paired daemon, and its engine with the daemon's
-/// role.
+/// Converts a stored node to what clients see. A paired daemon gives `None`, and its engine gets
+/// the daemon's role.
 pub fn present(mut node: Node, partner: Option<&Node>) -> Option<Node> {
     if machine_id(&node, partner) != node.id {
         return None;
@@ -46,7 +46,7 @@ pub fn present(mut node: Node, partner: Option<&Node>) -> Option<Node> {
     Some(node)
 }
 
-/// What clients see of a list that has both nodes of its pairs.
+/// Converts a list of stored nodes to what clients see. The list must have both nodes of each pair.
 pub fn present_all(nodes: Vec<Node>) -> Vec<Node> {
     let paired = nodes.iter().filter(|node| partner_id(node).is_some());
     let paired: HashMap<String, Node> = paired.map(|n| (n.id.clone(), n.clone())).collect();

@@ -12,6 +12,7 @@ pub fn unused_options(options: &DaemonOptions) -> Vec<(&'static str, &'static st
     let has_socket = docker.docker_api.is_empty()
         || docker.docker_api.iter().any(|api| matches!(api, DockerAddress::Unix(_)));
     let (no_folder, without_folder) = (backups.backup_dir.is_none(), "without --backup-dir");
+
     let rules = [
         ("--backup-every", no_folder && backups.backup_every != EVERY_DEFAULT, without_folder),
         ("--backup-keep", no_folder && backups.backup_keep != KEEP_DEFAULT, without_folder),
@@ -43,6 +44,7 @@ pub fn unused_options(options: &DaemonOptions) -> Vec<(&'static str, &'static st
             "without --docker-api unix://",
         ),
     ];
+
     rules.into_iter().filter(|rule| rule.1).map(|(option, _, reason)| (option, reason)).collect()
 }
 

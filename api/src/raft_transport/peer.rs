@@ -375,6 +375,7 @@ impl Peer {
                 () = self.moved.notified() => return SendEnd::Moved,
             };
             let Some(batch) = batch else { return SendEnd::Drained };
+
             for message in batch {
                 let sending = swarmkit::send(channel.clone(), message, payloads, &mut call);
                 match tokio::time::timeout(SEND_TIMEOUT, sending).await {
@@ -385,6 +386,7 @@ impl Peer {
                     }
                 }
             }
+
             backoff.reset();
             let now = Instant::now();
             if reported.is_none_or(|reported| now - reported >= STALL_CHECK) {

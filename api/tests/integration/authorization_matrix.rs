@@ -9,7 +9,7 @@ use tonic::{Code, transport::Channel};
 /// What the gateway should do with a call.
 #[derive(Debug, PartialEq, Eq)]
 enum Expected {
-    /// It reaches the service, as this caller: kind and node.
+    /// The call reaches the service, with a caller of this kind and this node ID.
     Served(&'static str, &'static str),
     /// `PERMISSION_DENIED` with a text that contains this.
     Denied(&'static str),
@@ -294,6 +294,7 @@ async fn every_method_is_open_to_those_that_its_roles_name_and_to_nobody_else() 
     let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
     let mut wrong = Vec::new();
     let mut tried = 0;
+
     for case in cases(&home, &manager) {
         for method in METHODS {
             let here = route(method.path).expect("a route").on(Listener::Remote);
@@ -302,12 +303,14 @@ async fn every_method_is_open_to_those_that_its_roles_name_and_to_nobody_else() 
                 _ if here == Exposure::Absent => Expected::Unknown,
                 expected => expected,
             };
+
             let answer = within(case.name, call(&case.channel, method.path, case.headers)).await;
             tried += 1;
             if !as_expected(&answer, &expected) {
                 let got = outcome(&answer);
                 wrong.push(format!("{} {}: {got}, not {expected:?}", case.name, method.path));
             }
+
             let told: Vec<_> = answer
                 .seen()
                 .into_iter()
@@ -321,12 +324,13 @@ async fn every_method_is_open_to_those_that_its_roles_name_and_to_nobody_else() 
             }
         }
     }
+
     assert!(wrong.is_empty(), "{} of {tried} calls:\n{}", wrong.len(), wrong.join("\n"));
     assert!(tried > 1000, "{tried}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_method_is_unimplemented_for_everybody() {
+async fn an_unknown_method_is_unimplemented_for_every_caller() {
     let home = Cluster::new("cluster-1");
     let script = Script::default();
     let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;

@@ -24,7 +24,7 @@ async fn manager() -> (Cluster, Manager) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_and_tls_callers_speak_as_this_node() {
+async fn plain_and_tls_callers_are_authenticated_as_this_node() {
     let (_home, manager) = manager().await;
     for channel in [connect::unix(&manager.socket), connect::unix_tls(&manager.socket)] {
         let forged = [("forwarded_cert", "true"), ("forwarded_cert_cn", "somebody")];
@@ -40,7 +40,7 @@ async fn plain_and_tls_callers_speak_as_this_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn services_of_managers_among_themselves_are_not_on_the_socket() {
+async fn services_between_managers_are_not_offered_on_the_socket() {
     let (_home, manager) = manager().await;
     let channel = connect::unix(&manager.socket);
     for path in [
@@ -54,7 +54,7 @@ async fn services_of_managers_among_themselves_are_not_on_the_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_owner_may_open_it() {
+async fn only_the_owner_may_open_the_socket() {
     let (_home, manager) = manager().await;
     let metadata = std::fs::metadata(&manager.socket).expect("a socket");
     assert!(metadata.file_type().is_socket());
@@ -62,7 +62,7 @@ async fn only_the_owner_may_open_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_neither_tls_nor_http2_is_cut_off() {
+async fn a_connection_that_is_neither_tls_nor_http2_is_closed() {
     let (_home, manager) = manager().await;
     let path = manager.socket.clone();
     let closed = tokio::task::spawn_blocking(move || {

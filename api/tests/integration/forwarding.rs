@@ -74,7 +74,7 @@ async fn a_workers_call_reaches_the_leader_as_the_workers_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_without_a_certificate_is_nobody_to_the_leader_and_not_the_follower() {
+async fn a_forwarded_anonymous_caller_does_not_get_the_followers_identity() {
     let pair = Pair::start().await;
     let nobody = pair.home.without_certificate(&pair.follower.addr);
     let answer = call(&nobody, ISSUE, &[]).await;
@@ -158,7 +158,7 @@ async fn an_answer_may_be_larger_than_any_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unary_request_that_the_leader_would_not_take_is_refused_at_once() {
+async fn an_oversized_unary_request_is_refused_at_once() {
     let pair = Pair::start().await;
     let body = Body::new(Full::new(frame(&vec![7; gateway::MAX_UNARY_BYTES])));
     let answer = send(&pair.worker(), request(HEARTBEAT, &[], body)).await;
@@ -238,7 +238,7 @@ async fn without_a_quorum_the_answer_is_immediate_and_says_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_was_passed_on_is_not_passed_on_again() {
+async fn a_call_is_forwarded_only_once() {
     let pair = Pair::start().await;
     let headers = [("redirect", "10.0.0.1:1"), ("redirect", "10.0.0.2:2")];
     let answer = call(&pair.worker(), HEARTBEAT, &headers).await;
@@ -269,7 +269,7 @@ async fn a_manager_that_passes_a_call_on_for_another_keeps_the_callers_identity(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unary_call_is_made_again_when_the_one_asked_does_not_lead_any_more() {
+async fn a_unary_call_is_retried_when_its_receiver_no_longer_leads() {
     let pair = Pair::start().await;
     // The follower's leader has become a follower itself, of the one that leads now.
     let third = Script::default();
@@ -288,7 +288,7 @@ async fn a_unary_call_is_made_again_when_the_one_asked_does_not_lead_any_more() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unary_call_is_made_again_when_the_leader_could_not_be_reached() {
+async fn a_unary_call_is_retried_when_the_leader_was_unreachable() {
     let pair = Pair::start().await;
     let gone = unused_addr().await;
     pair.follower.leader.set_remote(&gone);
@@ -314,7 +314,7 @@ async fn a_leader_that_cannot_be_reached_until_the_deadline_is_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_may_have_been_carried_out_is_made_again_only_if_that_does_no_harm() {
+async fn a_call_with_an_unknown_outcome_is_retried_only_if_repeatable() {
     for (path, repeated) in [(CREATE_SERVICE, false), (LIST_NODES, true)] {
         let pair = Pair::start().await;
         let breaking = Breaking::start(&pair.home).await;
@@ -422,7 +422,7 @@ async fn a_manager_is_called_by_its_name_and_by_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_stock_leader_does_not_know_is_answered_here() {
+async fn a_method_that_a_stock_leader_lacks_is_answered_locally() {
     let pair = Pair::start().await;
     let stock = Routes::new(Health::remote().service());
     let stock = Manager::start(pair.home.node("stock-1", Role::Manager), stock).await;
@@ -476,7 +476,7 @@ async fn calls_to_a_leader_that_fell_silent_end_when_another_one_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_was_refused_for_want_of_leadership_is_made_again() {
+async fn a_call_refused_for_lost_leadership_is_retried() {
     // By the leader that a follower asked, and by the manager that was called itself.
     let pair = Pair::start().await;
     let deposed = [("x-script", "deposed")];
@@ -489,7 +489,7 @@ async fn a_call_that_was_refused_for_want_of_leadership_is_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousands_of_calls_that_were_given_up_do_not_break_the_connection_to_the_leader() {
+async fn thousands_of_cancelled_calls_do_not_break_the_connection_to_the_leader() {
     let (pair, line, _successor, _) = pair_with_a_successor().await;
     let asked = request(ASSIGNMENTS, &[("x-script", "hang")], Body::new(Full::new(frame(b""))));
     let stream = pair.worker().oneshot(asked).await.expect("headers");
@@ -574,7 +574,7 @@ mod timed {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_stream_is_not_opened_again_for_long() {
+    async fn opening_a_stream_is_retried_only_briefly() {
         let pair = Pair::start().await;
         pair.follower.leader.set_remote(&unused_addr().await);
         let start = std::time::Instant::now();

@@ -19,7 +19,7 @@ use crate::support::{
 const HEARTBEAT: &str = "/docker.swarmkit.v1.Dispatcher/Heartbeat";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_say_nothing_are_in_nobodys_way() {
+async fn idle_connections_do_not_block_others() {
     let home = Cluster::new("cluster-1");
     let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
     let mut silent = Vec::new();
@@ -36,7 +36,7 @@ async fn connections_that_say_nothing_are_in_nobodys_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_text_is_no_handshake() {
+async fn plain_text_fails_the_tls_handshake() {
     let home = Cluster::new("cluster-1");
     let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
     let mut stream = TcpStream::connect(&manager.addr).await.expect("connected");
@@ -66,7 +66,7 @@ async fn a_listener_that_stops_lets_the_calls_under_way_end_and_takes_no_more() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn headers_without_end_are_refused() {
+async fn oversized_headers_are_refused() {
     let home = Cluster::new("cluster-1");
     let script = Script::default();
     let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;
@@ -78,7 +78,7 @@ async fn headers_without_end_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_manager_gets_in_while_all_places_for_handshakes_are_taken() {
+async fn a_manager_connects_while_all_handshake_permits_are_taken() {
     let home = Cluster::new("cluster-1");
     let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
     let config = home.node("worker-1", Role::Worker).client_config();

@@ -204,7 +204,7 @@ async fn write(nodes: &[&Node], entries: usize, bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_managers_found_join_replicate_and_outlive_their_leader() {
+async fn three_managers_form_a_group_replicate_and_survive_the_loss_of_the_leader() {
     let home = Cluster::new("cluster-1");
     let one = found(&home).await;
     write(&[&one], 1000, 100).await;

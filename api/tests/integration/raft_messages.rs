@@ -157,7 +157,7 @@ async fn a_snapshot_that_cannot_be_delivered_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_is_away_is_in_nobodys_way_and_is_found_again() {
+async fn an_unreachable_peer_does_not_block_others_and_is_reconnected() {
     let home = Cluster::new("cluster-1");
     let members = group(&home, &[1, 2]).await;
     let (one, two) = (&members[0], &members[1]);
@@ -175,7 +175,7 @@ async fn a_peer_that_is_away_is_in_nobodys_way_and_is_found_again() {
     eventually("the other gets its own", || two.node.taken().len() == 100).await;
     eventually("the loss is reported", || one.notes.has("3 unreachable")).await;
 
-    // It comes up elsewhere.
+    // The missing peer starts at another address.
     let three = Member::start_as(security, 3).await;
     one.knows(&Membership::new([one.member(), two.member(), three.member()], []));
     eventually("it gets what is sent from then on", || {
@@ -187,7 +187,7 @@ async fn a_peer_that_is_away_is_in_nobodys_way_and_is_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_sender_is_told_so_on_every_way_and_nobody_else_is() {
+async fn only_a_removed_sender_gets_the_removal_error_in_every_protocol() {
     let home = Cluster::new("cluster-1");
     let group = group(&home, &[1, 2]).await;
     let (one, two) = (&group[0], &group[1]);
@@ -243,7 +243,7 @@ async fn messages_that_no_peer_sends_are_dropped_with_ok() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_is_for_members_who_can_be_called_back() {
+async fn vote_requests_are_accepted_only_from_reachable_members() {
     let home = Cluster::new("cluster-1");
     let group = group(&home, &[1, 2]).await;
     let (one, two) = (&group[0], &group[1]);
@@ -475,6 +475,7 @@ async fn a_swarmkit_manager_gets_a_call_for_each_message_and_misses_none() {
         let one = Member::start(&home, 1).await;
         let to = member(2, &two.addr);
         one.knows(&Membership::new([one.member(), to.clone()], []));
+
         for index in 0..50 {
             one.transport.send(&to, message(MessageType::MsgApp, 1, 2, index));
         }
@@ -482,6 +483,7 @@ async fn a_swarmkit_manager_gets_a_call_for_each_message_and_misses_none() {
         assert_eq!(node.indexes(), (0..50).collect::<Vec<_>>());
         assert!(one.notes.has("2 reachable"));
         assert_eq!(parts.load(SeqCst), if old { 0 } else { 50 });
+
         if !old {
             let sent = snapshot(1, 2, 10 * 1024 * 1024);
             one.transport.send(&to, sent.clone());

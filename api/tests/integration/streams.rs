@@ -48,7 +48,7 @@ fn silent() -> Request<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_that_are_cancelled_as_soon_as_they_are_made_are_in_nobodys_way() {
+async fn calls_that_are_cancelled_at_once_do_not_block_others() {
     let home = Cluster::new("cluster-1");
     let script = Script::default();
     let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;
@@ -74,7 +74,7 @@ async fn calls_that_are_cancelled_as_soon_as_they_are_made_are_in_nobodys_way() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_has_so_many_calls_under_way_and_no_more() {
+async fn the_concurrent_calls_of_a_worker_are_limited() {
     let home = Cluster::new("cluster-1");
     let script = Script::default();
     let manager = Manager::start(home.node("manager-1", Role::Manager), script.clone()).await;

@@ -181,6 +181,7 @@ mod tests {
             Ok::<_, StoreError>(())
         });
         created.await.unwrap();
+
         let group = Arc::new(TestGroup::of(&nodes));
         group.set_silent_for(4, 25 * HOUR);
         if case == "another one is a learner" {
@@ -190,6 +191,7 @@ mod tests {
             group.set_reachable(4, true);
             group.set_reachable(2, false);
         }
+
         tokio::time::timeout(10 * CHECK_INTERVAL, run(store.clone(), group)).await.unwrap_err();
         let view = store.view();
         nodes.map(|id| demoted_after(view.get_text::<Node>(id).unwrap()).map(str::to_owned))

@@ -201,6 +201,7 @@ mod tests {
         ] {
             assert_eq!(manager_addr(typed).as_deref(), Ok(expected), "{typed}");
         }
+
         for bad in [
             "",
             ":2377",

@@ -144,6 +144,7 @@ fn identity(object: &Of) -> ObjectIdentity<'_> {
             ($kind, &$object.id, name(annotations), &$object.meta)
         }};
     }
+
     let (kind, id, name, meta) = match object {
         Of::Node(node) => {
             let hostname = node.description.as_ref().map_or("", |d| &d.hostname);

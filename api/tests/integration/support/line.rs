@@ -22,7 +22,7 @@ struct State {
 
 /// A line to one address. Ends with the test.
 pub struct Line {
-    /// What to call instead of the address behind it.
+    /// The address to dial in place of the real one behind this line.
     pub addr: String,
     state: watch::Sender<State>,
 }

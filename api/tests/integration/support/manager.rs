@@ -71,9 +71,9 @@ impl Blacklist for FakeBlacklist {
 }
 
 pub struct Manager {
-    /// Of the remote listener.
+    /// The address of the remote listener.
     pub addr: String,
-    /// Of the control socket.
+    /// The path of the control socket.
     pub socket: PathBuf,
     pub leader: FakeLeader,
     pub blacklist: FakeBlacklist,
@@ -97,7 +97,7 @@ impl Manager {
         Self::start_with(security, |_, _| service).await
     }
 
-    /// The same, with a service that needs to know the address and the pool.
+    /// Starts a manager with a service that is built from the manager's address and pool.
     pub async fn start_with<S>(
         security: SecurityConfig,
         service: impl FnOnce(&str, &ChannelPool) -> S,

@@ -76,7 +76,7 @@ impl RaftPort for FakeNode {
     }
 }
 
-/// What a transport reported, as text.
+/// The delivery reports of a transport, recorded as text.
 #[derive(Clone, Default)]
 pub struct Notes(Arc<Mutex<Vec<String>>>);
 

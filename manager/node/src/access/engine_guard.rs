@@ -115,6 +115,7 @@ impl Guard for EngineGuard {
             {
                 return Ok(Admission { is_admin: identity == Identity::Root, identity });
             }
+
             let access = Access::of(&self.daemon)
                 .ok_or_else(|| Status::unavailable("This node is not a swarm manager."))?;
             let admitted = access
@@ -128,6 +129,7 @@ impl Guard for EngineGuard {
                     );
                 }
             })?;
+
             let is_admin = principal.is_admin();
             if is_admin {
                 self.cut_at_revocation(access, &identity, principal);

@@ -23,6 +23,7 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
     let rng = || context.random.rng();
     let sessions = dispatcher.clone();
     let report_duplicate = move |found| sessions.set_duplicate_swarm(found);
+
     vec![
         Loop::spawned("dispatcher", skep_dispatcher::run(dispatcher.clone())),
         Loop::new("logs", logs::run(broker.clone(), rng())),

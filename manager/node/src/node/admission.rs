@@ -61,7 +61,7 @@ impl Admission {
             return Ok(());
         }
 
-        // It reports its version in a session, which it opens while it joins.
+        // The joiner reports its version in a session, which it opens while it joins.
         let (_, mut nodes) = self.store.watch(Selector::kinds(&[Kind::Node]));
         let described = || {
             let node = self.store.view().get_text::<Node>(node_id).cloned();

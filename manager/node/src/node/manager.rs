@@ -97,13 +97,13 @@ pub enum ManagerStart {
 /// Why a manager ended.
 #[derive(Debug)]
 pub enum ManagerExit {
-    /// It was asked to stop.
+    /// The manager was asked to stop.
     Stopped,
-    /// It was removed from the raft group.
+    /// The manager was removed from the raft group.
     Removed,
-    /// Its log lacks acknowledged entries: it must join again with a new raft id.
+    /// The manager's log lacks acknowledged entries: it must join again with a new raft id.
     LostEntries(String),
-    /// It failed with this error.
+    /// The manager failed with this error.
     Failed(String),
 }
 

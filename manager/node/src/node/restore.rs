@@ -51,11 +51,11 @@ const RESTORING: &str = "restoring";
 /// The state folder of a rehearsal.
 const REHEARSAL: &str = "rehearsal";
 
-/// What is restored.
+/// A backup to restore, and the options for it.
 pub struct RestorePlan {
     /// Describes the backup.
     pub facts: BackupFacts,
-    /// A docker.swarmkit.v1.Snapshot.
+    /// The swarm's state, as an encoded `docker.swarmkit.v1.Snapshot`.
     pub content: Bytes,
     /// Restore although managers of the swarm still answer.
     pub force: bool,

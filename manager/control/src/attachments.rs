@@ -89,6 +89,7 @@ impl ResourceAllocator for AttachmentService {
                 "an attachment takes at most {ADDRESSES_MAX} addresses, and texts of {TEXT_BYTES_MAX} bytes"
             )));
         }
+
         let id = Id::random(&mut *self.rng.lock());
         self.write(|tx| {
             let network = attachable(tx, &config.target)?.id.clone();
@@ -101,11 +102,13 @@ impl ResourceAllocator for AttachmentService {
                      there may be; run them as services"
                 )));
             }
+
             let config = NetworkAttachmentConfig { target: network, ..config };
             let task = attachment(id, node, config, container_id, tx.now());
             tx.create(task).map_err(refused)
         })
         .await?;
+
         Ok(Response::new(AttachNetworkResponse { attachment_id: id.to_string() }))
     }
 
@@ -237,6 +240,7 @@ mod tests {
                 }),
                 ..Default::default()
             };
+
             let create = |tx: &mut Tx| {
                 tx.create(network("open", true))?;
                 tx.create(network("closed", false))?;
@@ -249,6 +253,7 @@ mod tests {
                 tx.create(Node { id: "node-2".into(), ..Default::default() })
             };
             store.update(create).await.unwrap();
+
             let service = AttachmentService::new(store.clone(), StdRng::seed_from_u64(1));
             Harness { store, service, _solo: solo }
         }

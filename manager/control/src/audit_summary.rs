@@ -1,5 +1,5 @@
-//! What a call has changed, for the audit log. Only the leader knows that, and the manager that was
-//! called writes the record, so the summary is a header of the response.
+//! A summary of what a call has changed, for the audit log. Only the leader knows that, but the
+//! manager that was called writes the record, so the summary travels in a response header.
 
 use http::HeaderMap;
 use tonic::{

@@ -1,4 +1,4 @@
-//! Who made a call, as a service on the leader sees it.
+//! The origin of a call, as a service on the leader sees it.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ const ENTRANCE_KEY: &str = "skep-entrance-bin";
 /// The metadata that carries the identity of a forwarded call, unless that is root.
 const IDENTITY_KEY: &str = "skep-identity-bin";
 
-/// Who made a call.
+/// The node that made a call, and how its client connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The calling node. For a client's call, it is the manager that the client connected to.

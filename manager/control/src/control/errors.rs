@@ -1,5 +1,4 @@
-//! What a Control method answers when it does not do what was asked, and the one place that turns
-//! that into gRPC.
+//! The errors of Control methods, and their conversion to gRPC statuses.
 //!
 //! Engines turn the codes into HTTP, and some clients match on texts, so both are part of the
 //! contract: missing is NotFound, taken is AlreadyExists, malformed and "still in use" are
@@ -195,6 +194,7 @@ mod tests {
         let gone = StoreError::NotFound { kind: Kind::Secret, id: "a".into() };
         let unregistered =
             StoreError::UnregisteredKind { id: "a".into(), resource_kind: "k".into() };
+
         for (error, code, text) in [
             (ControlError::argument("no"), Code::InvalidArgument, "no"),
             (ControlError::unsupported("no"), Code::Unimplemented, "no"),

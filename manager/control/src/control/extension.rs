@@ -55,6 +55,7 @@ pub(super) async fn remove(
             let id: ExtensionId = id_of(&**extension)?;
             let name = extension.name().unwrap_or_default();
             refuse_reserved(&name)?;
+
             let mut resources: Vec<_> = tx
                 .find::<Resource>(By::Kind(name.to_string()))
                 .map(|resource| resource.name().unwrap_or_default())
@@ -70,6 +71,7 @@ pub(super) async fn remove(
                     resources.join(", ")
                 )));
             }
+
             Ok(tx.remove::<Extension>(&id)?)
         })
         .await?;

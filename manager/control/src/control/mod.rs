@@ -62,7 +62,7 @@ const INLINE_VISITS_MAX: usize = 1000;
 #[derive(Clone)]
 pub struct ControlService {
     shared: Arc<Shared>,
-    /// Who made the call, in the clone that its handler gets.
+    /// The origin of the current call. It is set in the clone of the service that the handler gets.
     origin: Option<Origin>,
     author: Author,
 }
@@ -100,7 +100,7 @@ impl ControlService {
         ControlService { shared: Arc::new(shared), origin: None, author: Author::default() }
     }
 
-    /// The same service, which accepts secrets of these drivers.
+    /// Returns this service with plugins, so that it accepts secrets that use their drivers.
     #[must_use]
     pub fn with_plugins(self, plugins: Plugins) -> ControlService {
         ControlService {
@@ -109,8 +109,8 @@ impl ControlService {
         }
     }
 
-    /// The same service without read barriers. It reads on any manager and without a quorum, but
-    /// may miss recent writes.
+    /// Returns a copy of this service without read barriers. It reads on any manager and without a
+    /// quorum, but may miss recent writes.
     pub fn stale(&self) -> ControlService {
         let shared = Shared { queries: self.shared.queries.stale(), ..Shared::clone(&self.shared) };
         ControlService { shared: Arc::new(shared), ..self.clone() }

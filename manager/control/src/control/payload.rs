@@ -21,7 +21,7 @@ use super::{
     wanted,
 };
 
-/// What differs between secrets and configs.
+/// The operations in which secrets and configs differ.
 pub trait Payload: Object {
     type Spec: Clone;
 
@@ -219,7 +219,7 @@ macro_rules! rpcs {
                 Ok(found.map(|$many| swarmkit::$Listed { $many }))
             }
 
-            /// What `take` makes of each object of the list.
+            /// Lists the matching objects, and maps each with `take`.
             pub async fn find<R: Send + 'static>(
                 control: &ControlService,
                 request: swarmkit::$List,

@@ -1,4 +1,4 @@
-//! Who uses a secret, config or network: what is used is not removed.
+//! Finds the users of a secret, config or network. An object that is in use cannot be removed.
 
 use std::sync::Arc;
 

@@ -146,6 +146,7 @@ mod tests {
         let text = || "abc".to_owned();
         let custom =
             || SelectByCustom { kind: String::new(), index: "k".into(), value: "v".into() };
+
         for (kind, wire, by) in [
             ("node", Wire::Id(text()), By::Id(id)),
             ("node", Wire::IdPrefix(text()), By::IdPrefix(text())),

@@ -124,10 +124,11 @@ async fn the_old_object_comes_with_updates_when_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn no_secret_comes() {
+async fn events_contain_no_secret_data_or_unlock_keys() {
     let (store, _solo) = leading();
     let request = WatchRequest { include_old_object: true, ..Default::default() };
     let mut stream = open(&store, request).await;
+
     let key = EncryptionKey { key: "hunter2".into(), ..Default::default() };
     let cluster = ClusterSpec { annotations: named("default"), ..Default::default() };
     let cluster = Cluster {
@@ -146,6 +147,7 @@ async fn no_secret_comes() {
         })
         .await
         .unwrap();
+
     let (c, s) = ("c".parse().unwrap(), "s".parse().unwrap());
     store
         .update(|tx| {
@@ -154,6 +156,7 @@ async fn no_secret_comes() {
         })
         .await
         .unwrap();
+
     for expected in [["1 cluster/c", "1 secret/s"], ["2 cluster/c", "2 secret/s"]] {
         let message = next(&mut stream).await;
         assert_eq!(shape(&message), expected);

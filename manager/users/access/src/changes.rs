@@ -1,5 +1,5 @@
-//! What an update changes, for the audit log: the names of fields, and no values that may be
-//! secret.
+//! Summarizes an update for the audit log: the names of the changed fields, without values that may
+//! be secret.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Who may reach the container of a task, and see what it uses.
+//! Access rules for reaching the container of a task, and for viewing its resource usage.
 
 use skep_objects::containers;
 use skep_proto::{

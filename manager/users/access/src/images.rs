@@ -1,4 +1,4 @@
-//! Who may send, see and remove the images of the swarm.
+//! Access rules for uploading, viewing and removing the images of the swarm.
 
 use skep_proto::{
     roles::Permission::{Administer, Deploy, View},

@@ -1,5 +1,5 @@
-//! Who may use `skep run`. It is the deployment of a job, so it needs a deployer, and the job must
-//! be one that the deployer could write. Its output is only for that user.
+//! Access rules for `skep run`. It deploys a job, so it needs a deployer, and the job must be one
+//! that the deployer could write. Only that user may read its output.
 
 use skep_objects::one_off::{self, Purpose};
 use skep_proto::{

@@ -125,6 +125,7 @@ impl FromStr for Exception {
                 "write one line of at most {EXCEPTION_BYTES_MAX} bytes"
             )));
         }
+
         let (kind, value) = text.split_once('=').unwrap_or((text, ""));
         let (kind, value) = (kind.trim().to_ascii_lowercase(), value.trim());
         let shared = |kind| {
@@ -134,6 +135,7 @@ impl FromStr for Exception {
                 Ok(Exception::Shared(kind, value.to_owned()))
             }
         };
+
         match kind.as_str() {
             _ if value.is_empty() => FEATURES
                 .iter()
@@ -330,6 +332,7 @@ mod tests {
             let exception: Exception = text.parse().unwrap();
             assert_eq!(exception.to_string().parse(), Ok(exception), "{text}");
         }
+
         for text in [
             "",
             "bind",

@@ -97,7 +97,8 @@ impl Principal {
         self.lacks_in(permission, place, None)
     }
 
-    /// The same, with the command that grants the permission in this stack, or else in all.
+    /// Builds the refusal for a missing permission, with the command that grants it in this stack,
+    /// or else in all stacks.
     pub(crate) fn lacks_in(
         &self,
         permission: Permission,

@@ -29,7 +29,7 @@ pub(crate) trait Visible {
     fn show(&mut self, scope: &Scope<'_>) -> bool;
 }
 
-/// What was removed from a spec, apart from the registry credentials.
+/// The values that were redacted from a spec, apart from the registry credentials.
 #[derive(Default, PartialEq)]
 pub(crate) struct Hidden {
     env: Vec<String>,
@@ -37,7 +37,7 @@ pub(crate) struct Hidden {
     args: Vec<String>,
     health_check: Vec<String>,
     backup_commands: Vec<(&'static str, String)>,
-    /// Of volumes and of the log driver.
+    /// The options of volumes and of the log driver.
     options: Vec<(String, String)>,
     payload: Option<Any>,
 }
@@ -212,7 +212,8 @@ impl Visible for Deployment {
     }
 }
 
-/// Of all resources, users see the histories of their stacks.
+/// Among resources, users see the histories of their own stacks. Volume pins and operations need
+/// the right to view all stacks.
 impl Visible for Resource {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         if [VolumePin::KIND, VolumeOperation::KIND].contains(&self.kind.as_str()) {

@@ -221,7 +221,8 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
 /// nothing else.
 fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
-    // It names users and their credentials, which only administrators see.
+    // The finding about credentials names users and their credentials, which only administrators
+    // may see.
     reply.findings.retain(|finding| finding.id != Id::UserCredentials.as_str());
     for finding in &mut reply.findings {
         if !finding.advice.is_empty()
@@ -338,6 +339,7 @@ mod tests {
             let service = Service { id, spec, ..Default::default() };
             store.update(|tx| tx.create(service)).await.unwrap();
         }
+
         let principal = Principal {
             name: "ann".into(),
             grants: vec![skep::Grant::new(skep::Role::Viewer, "shop")],
@@ -347,6 +349,7 @@ mod tests {
         let mut reply =
             skep::DiagnoseResponse { findings: vec![finding.into()], ..Default::default() };
         diagnosis(&mut reply, &Scope { tables: &store.view(), principal: &principal });
+
         assert!(!format!("{reply:?}").contains("bank"), "{reply:?}");
         let shown = &reply.findings[0];
         assert_eq!((shown.objects.len(), shown.actions.len()), (2, 2));
@@ -384,6 +387,7 @@ mod tests {
             let service = Service { id: stack.into(), spec, ..Default::default() };
             store.update(|tx| tx.create(service)).await.unwrap();
         }
+
         for (role, stack) in
             [(skep::Role::Viewer, "shop"), (skep::Role::Deployer, "shop"), (skep::Role::Viewer, "")]
         {
@@ -397,6 +401,7 @@ mod tests {
             let findings = vec![finding.clone().into()];
             let mut reply = skep::DiagnoseResponse { findings, ..Default::default() };
             diagnosis(&mut reply, &Scope { tables: &store.view(), principal: &principal });
+
             let shown = format!("{reply:?}");
             assert!(reply.findings[0].what.contains("shop_data"), "{shown}");
             assert!(!shown.contains("example.org"), "{shown}");

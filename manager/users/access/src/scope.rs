@@ -13,7 +13,7 @@ use skep_store::{By, Kind, Object, Tables};
 
 use crate::{Principal, Refusal, policy::Policy, principal::ANY_STACK};
 
-/// What replaces the name of an object that the reader may not see.
+/// The placeholder for the name of an object that the reader may not see.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// A principal, and the state by which its calls are judged.

@@ -1,4 +1,4 @@
-//! What a request is about, for the audit log: names, never payloads.
+//! The target of a request, for the audit log: names, never payloads.
 
 use skep_objects::{names, swarm_images::repository};
 use skep_proto::{
@@ -228,7 +228,8 @@ fn task(tables: &Tables, id: &str) -> Target {
     )
 }
 
-/// Of a command only the program: its arguments may be secret.
+/// Returns the target of a call to a container. For a command it has only the program, because the
+/// arguments may be secret.
 fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
     let path = || skep_client::query::parameter(&call.query, "path").unwrap_or_default();
     let detail = match call.operation() {

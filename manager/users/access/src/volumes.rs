@@ -142,6 +142,7 @@ mod tests {
                 .await
                 .unwrap();
         }
+
         let grants = vec![Grant { role: Role::Viewer.into(), stack: "shop".into() }];
         let view = store.view();
         let principal =
@@ -165,8 +166,10 @@ mod tests {
                 .show(&Scope { tables: &view, principal: &principal })
                 .then(|| format!("{volume:?}"))
         };
+
         assert_eq!([shown(&[]), shown(&["blog_db"])], [None, None]);
         assert!(!shown(&["shop_db", "blog_db"]).unwrap().contains("blog"));
+
         for (services, is_shown) in
             [(vec![], false), (vec!["blog_db"], false), (vec!["shop_db"], true)]
         {

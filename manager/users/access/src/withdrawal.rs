@@ -1,4 +1,4 @@
-//! What a withdrawn exception does to the specs that were written with it.
+//! Blocks the specs that were written with an exception, once that exception is withdrawn.
 //!
 //! Each spec is checked when a user writes it, and each task is made from one spec. So only a new
 //! policy can leave a task with more than its stack has. Its transaction stores which specs are
@@ -23,7 +23,8 @@ pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
     let mut specs = still_blocked(tables, &old.stack);
     for task in services.flat_map(|service| future_tasks(tables, service)) {
         let mut missing = checker.missing_for_task(&task);
-        // What the stack never had, an administrator has written.
+        // Count only exceptions that the stack had before. Anything else was written by an
+        // administrator.
         missing.retain(|exception| before.allows(exception));
         let mut spec = BlockedSpec {
             exceptions: missing.iter().map(ToString::to_string).collect(),

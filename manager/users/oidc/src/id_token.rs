@@ -24,9 +24,9 @@ pub(super) const SET_SIGNING_KEY: &str =
 pub const VERIFY_EMAIL: &str = "let the provider send email_verified: true (in Authentik, by a \
     scope mapping; in Entra ID, add the claim xms_edov), or add it with --user-claim sub";
 
-/// Who has signed in.
+/// The person or pipeline that has signed in.
 pub struct Person {
-    /// Of visible ASCII characters, because it is a part of tokens.
+    /// The user name. It has only visible ASCII characters, because it becomes a part of tokens.
     pub name: String,
     pub groups: Vec<String>,
     /// Whether the name is an address that anybody may claim, and so has the subject added.

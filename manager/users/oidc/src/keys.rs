@@ -44,7 +44,7 @@ pub(super) struct Metadata {
     pub token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
-/// What a provider publishes.
+/// The metadata and signing keys that a provider publishes.
 pub(super) struct Published {
     pub client: Client,
     pub metadata: Metadata,
@@ -105,12 +105,12 @@ impl Providers {
             .filter(|cached| cached.fetched_at.elapsed() < age_max)
     }
 
-    /// What the provider has published recently.
+    /// Returns the provider's cached metadata and keys, if they are recent.
     pub(super) fn recent(&self, provider: &IdentityProvider) -> Option<Arc<Published>> {
         self.cached(provider, REFRESH_INTERVAL)
     }
 
-    /// What the provider publishes. It is asked again if that is old.
+    /// Returns the provider's metadata and keys, and fetches them again if the cached ones are old.
     pub(super) async fn published(
         &self,
         provider: &IdentityProvider,

@@ -44,6 +44,7 @@ impl Providers {
                 "the settings of a provider can have at most {PROVIDER_BYTES_MAX} bytes"
             )));
         }
+
         let published = keys::fetch(provider).await.map_err(|why| {
             Status::invalid_argument(format!("provider {}: {why}", provider.name))
         })?;

@@ -75,11 +75,15 @@ pub(super) async fn update(
     request: UpdateNodeRequest,
 ) -> Result<UpdateNodeResponse, ControlError> {
     let spec = validate::node_spec(&request.spec)?;
+
+    // Before a demotion, refresh the disk checks, so that the quorum check counts no member whose
+    // disk hangs.
     let group = &control.shared.group;
     let is_member = group.members().iter().any(|member| member.node_id == request.node_id);
     if is_member && spec.desired_role() == NodeRole::Worker {
         group.check_disks().await;
     }
+
     let node = control
         .write(|tx| {
             let mut node: Node = at_version(tx, &request.node_id, request.node_version)?;
@@ -92,6 +96,7 @@ pub(super) async fn update(
                 }
                 _ => {}
             }
+
             let mut spec = spec.clone();
             pairing::keep_pair_labels(&mut spec, &node);
             if node.spec.as_ref().is_some_and(|old| old.availability != spec.availability) {
@@ -101,6 +106,7 @@ pub(super) async fn update(
             Ok(tx.update(node)?)
         })
         .await?;
+
     let node = with_status(Node::clone(&node), &members(&*control.shared.group));
     Ok(UpdateNodeResponse { node: Some(node) })
 }
@@ -142,6 +148,7 @@ fn promotable(tables: &Tables, group: &dyn RaftGroup, node: &Node) -> Result<(),
 fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlError> {
     let members = group.members();
     let Some(member) = members.iter().find(|member| member.node_id == id) else { return Ok(()) };
+
     let votes = |node: &str| members.iter().any(|member| member.node_id == node && !member.learner);
     let mut managers = tx.find::<Node>(By::Role(NodeRole::Manager));
     if !managers.any(|other| other.id != id && votes(&other.id)) {
@@ -149,6 +156,7 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
             "attempting to demote the last manager of the swarm".into(),
         ));
     }
+
     let stays = |node: &str| {
         tx.get_text::<Node>(node).is_some_and(|node| desired_role(node) == NodeRole::Manager)
     };
@@ -160,6 +168,7 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
             skep_objects::swarm_images::shown(&image)
         )));
     }
+
     group.check_removal(member.raft_id).map_err(|error| match error {
         RaftGroupError::QuorumLoss { reachable, remaining, needed } => {
             ControlError::Precondition(format!(

@@ -107,7 +107,8 @@ pub(in super::super) fn purge_blacklist(cluster: &mut Cluster, now: Timestamp) {
     }
 }
 
-/// What ran to its end keeps its last word; everything else is lost with the node.
+/// Returns the node's tasks that have not finished, which are lost with the node. Finished tasks
+/// keep their last status.
 fn unfinished_tasks(tx: &Tx, node: NodeId) -> Vec<TaskId> {
     tx.find::<Task>(By::Node(node))
         .filter(|task| task.status.as_ref().is_none_or(|s| s.state < TaskState::Complete as i32))

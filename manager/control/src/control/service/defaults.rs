@@ -1,4 +1,5 @@
-//! What applies where a service's spec says nothing. Shown on request; never stored.
+//! The defaults for fields that a service's spec leaves out. They are shown on request, and never
+//! stored.
 
 use skep_objects::service::is_job_spec;
 use skep_proto::{

@@ -1,4 +1,4 @@
-//! What a write of a service means for its runs.
+//! The effect of writing a service on its job runs.
 
 use skep_cron::Policy;
 use skep_objects::{

@@ -64,7 +64,7 @@ pub(super) async fn list(
     Ok(services.map(|services| ListServicesResponse { services }))
 }
 
-/// What `take` makes of each service of the list.
+/// Lists the matching services, and maps each with `take`.
 pub(super) async fn find<R: Send + 'static>(
     control: &ControlService,
     request: ListServicesRequest,

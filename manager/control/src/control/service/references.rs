@@ -1,4 +1,4 @@
-//! What a service refers to must be there when it is written.
+//! Checks that the objects that a service refers to exist when it is written.
 
 use prost::Message;
 use skep_objects::{htpasswd, https_route::password_secret, network::is_ingress, quote::shown};
@@ -23,6 +23,7 @@ pub(super) fn exist(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlEr
         htpasswd::stored_users(tables, secret)
             .map_err(|invalid| ControlError::argument(invalid.to_string()))?;
     }
+
     let Some(task) = &spec.task else { return Ok(()) };
     let mut bytes = task.encoded_len();
     for attachment in spec.networks.iter().chain(&task.networks) {
@@ -40,15 +41,18 @@ pub(super) fn exist(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlEr
         }
         bytes += target.encoded_len();
     }
+
     if bytes > TASK_BYTES_MAX {
         return Err(ControlError::argument(format!(
             "a task takes {bytes} bytes with the networks that it is on; at most {TASK_BYTES_MAX} are allowed: use fewer \
              networks, or networks with fewer labels and options"
         )));
     }
+
     let Some(container) = task.container() else { return Ok(()) };
     let secrets = container.secrets.iter().map(|s| (s.secret_id.as_str(), s.secret_name.as_str()));
     all_there::<Secret>(tables, secrets)?;
+
     let source =
         container.privileges.as_ref().and_then(|p| p.credential_spec.as_ref()?.source.as_ref());
     let credential = match source {

@@ -178,7 +178,7 @@ fn check_not_withdrawn(tables: &Tables, old: &Service, new: &Service) -> Result<
     )))
 }
 
-/// What the control loops cannot follow, since they see only the present spec.
+/// Refuses changes that the control loops cannot carry out, because they see only the current spec.
 fn allowed(stored: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     let task_networks = |spec: &ServiceSpec| {
         spec.task.as_ref().map(|task| task.networks.clone()).unwrap_or_default()

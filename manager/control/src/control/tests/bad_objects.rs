@@ -36,6 +36,7 @@ async fn secrets() {
     let name = |name: &str| SecretSpec { annotations: named(name), ..spec() };
     let data = |len: usize| SecretSpec { data: vec![0; len].into(), ..spec() };
     let size = "secret data must be larger than 0 and less than 512000 bytes, this has";
+
     let h = Harness::new();
     for (spec, expected) in [
         (None, (Bad, "the secret's spec is missing")),
@@ -73,6 +74,7 @@ async fn secrets() {
     ] {
         check(refused!(h, create_secret, CreateSecretRequest { spec }), expected);
     }
+
     done!(h, create_secret, CreateSecretRequest { spec: Some(data((500 << 10) - 1)) });
     let again = CreateSecretRequest { spec: Some(spec()) };
     check(refused!(h, create_secret, again), (AlreadyExists, "secret key already exists"));
@@ -84,6 +86,7 @@ async fn configs() {
     let name = |name: &str| ConfigSpec { annotations: named(name), ..spec() };
     let data = |len: usize| ConfigSpec { data: vec![0; len].into(), ..spec() };
     let size = "config data must be larger than 0 and less than 1024000 bytes, this has";
+
     let h = Harness::new();
     for (spec, expected) in [
         (None, (Bad, "the config's spec is missing")),
@@ -111,6 +114,7 @@ async fn configs() {
     ] {
         check(refused!(h, create_config, CreateConfigRequest { spec }), expected);
     }
+
     done!(h, create_config, CreateConfigRequest { spec: Some(data((1000 << 10) - 1)) });
     let again = CreateConfigRequest { spec: Some(spec()) };
     check(refused!(h, create_config, again), (AlreadyExists, "config motd already exists"));
@@ -151,6 +155,7 @@ async fn networks() {
         config_from: Some(ConfigFrom::Network("local".into())),
         ..spec()
     };
+
     let h = Harness::new();
     for (spec, expected) in [
         (None, (Bad, "the network's spec is missing")),
@@ -222,6 +227,7 @@ async fn networks() {
     ] {
         check(refused!(h, create_network, CreateNetworkRequest { spec }), expected);
     }
+
     done!(h, create_network, CreateNetworkRequest { spec: Some(ingress()) });
     let again = CreateNetworkRequest { spec: Some(spec()) };
     check(refused!(h, create_network, again), (AlreadyExists, "network net already exists"));
@@ -274,6 +280,7 @@ async fn the_cluster() {
         ClusterSpec { ca_config: Some(CaConfig { external_cas, ..Default::default() }), ..spec() }
     };
     let ticks = RaftConfig { heartbeat_tick: 3, election_tick: 2, ..Default::default() };
+
     for (spec, expected) in [
         (
             ClusterSpec { annotations: named("mine"), ..spec() },

@@ -103,7 +103,7 @@ fn table() -> Vec<(ServiceSpec, Code, &'static str)> {
     let replicas = |replicas| Mode::Replicated(ReplicatedService { replicas });
     let vip = ResolutionMode::Vip;
     vec![
-        // What a service is.
+        // Errors in the service's own fields.
         (but(|s| s.annotations = None), Bad, "service: the name is missing"),
         (
             but(|s| s.annotations = super::named("a b")),
@@ -132,7 +132,7 @@ fn table() -> Vec<(ServiceSpec, Code, &'static str)> {
             Bad,
             "the service's spec takes 600",
         ),
-        // What runs.
+        // Errors in the task's runtime.
         (but_task(|t| t.runtime = None), Bad, "the task's spec has no runtime"),
         (
             but_task(|t| t.runtime = Some(Runtime::Attachment(NetworkAttachmentSpec::default()))),
@@ -177,7 +177,7 @@ fn table() -> Vec<(ServiceSpec, Code, &'static str)> {
             "the environment variable \"A\" is not a template: function",
         ),
         (mounts(&["/{{.Task.Slot"]), Bad, "the target of the mount at \"/{{.Task.Slot\" is not a"),
-        // What it refers to.
+        // Errors in references to other objects.
         (secrets(&["f", "f"]), Bad, "secret \"key\" has a conflicting target: \"f\""),
         (secrets(&["f"]), Bad, "secret not found: \"key\"; create it first"),
         (configs(&["f", "f"]), Bad, "config \"motd\" has a conflicting target: \"f\""),
@@ -192,7 +192,7 @@ fn table() -> Vec<(ServiceSpec, Code, &'static str)> {
             Bad,
             "network not found: \"nowhere\"; create it first",
         ),
-        // What it takes.
+        // Errors in the resources.
         (limits(|r| r.nano_cpus = 999_999), Bad, "invalid cpu value 0.000999999"),
         (limits(|r| r.nano_cpus = -1), Bad, "invalid cpu value"),
         (limits(|r| r.memory_bytes = 1024), Bad, "invalid memory value 1024"),

@@ -57,7 +57,7 @@ async fn fast_timing_is_for_groups_without_stock_managers() {
     );
     h.group.set_stock(None);
     done!(h, update_cluster, update(&h, fast.clone(), KeyRotation::default()));
-    // What is so already is asked of nobody.
+    // A setting that is already on is not checked against the members again.
     h.group.set_stock(Some("n2"));
     done!(h, update_cluster, update(&h, fast, KeyRotation::default()));
 }
@@ -91,6 +91,7 @@ async fn a_cluster_is_shown_without_its_keys() {
 async fn a_malformed_or_stale_update_changes_nothing() {
     let h = with_cluster().await;
     let good = || update(&h, spec(), KeyRotation::default());
+
     for (request, expected) in [
         (
             UpdateClusterRequest { cluster_id: String::new(), ..good() },
@@ -125,6 +126,7 @@ async fn a_malformed_or_stale_update_changes_nothing() {
     ] {
         assert_eq!(refused!(h, update_cluster, request), expected);
     }
+
     assert!(h.ca.asked.lock().is_empty(), "no stale update asks the authority");
 }
 

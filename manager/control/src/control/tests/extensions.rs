@@ -55,7 +55,7 @@ async fn an_extension_goes_when_its_resources_are_gone() {
 }
 
 #[tokio::test]
-async fn a_resource_is_of_a_kind_that_there_is() {
+async fn a_resource_needs_a_registered_kind() {
     let h = Harness::new();
     extension(&h, "cert").await;
     for (request, expected) in [
@@ -80,6 +80,7 @@ async fn a_resource_is_of_a_kind_that_there_is() {
     ] {
         assert_eq!(refused!(h, create_resource, request), expected);
     }
+
     done!(h, create_resource, resource("r", "cert"));
     assert_eq!(
         refused!(h, create_resource, resource("r", "cert")),
@@ -99,6 +100,7 @@ async fn a_resource_is_updated_in_parts_and_listed_by_kind() {
         CreateResourceRequest { payload: payload("one"), ..resource("r", "cert") }
     );
     let created = created.resource.unwrap();
+
     let request = |annotations, payload| UpdateResourceRequest {
         resource_id: created.id.clone(),
         resource_version: version_of(&*h.get::<Resource>(&created.id).unwrap()),
@@ -107,10 +109,12 @@ async fn a_resource_is_updated_in_parts_and_listed_by_kind() {
     };
     let updated = done!(h, update_resource, request(None, payload("two"))).resource.unwrap();
     assert_eq!((updated.annotations, updated.payload), (named("r"), payload("two")));
+
     let labels = [("k".to_owned(), "v".to_owned())].into();
     let labelled = Some(Annotations { name: "r".into(), labels, ..Default::default() });
     let updated = done!(h, update_resource, request(labelled.clone(), None)).resource.unwrap();
     assert_eq!((updated.annotations, updated.payload), (labelled, payload("two")));
+
     assert_eq!(
         refused!(h, update_resource, request(named("s"), None)),
         says(
@@ -118,9 +122,11 @@ async fn a_resource_is_updated_in_parts_and_listed_by_kind() {
             "resource: the name cannot be changed; create a resource with the new name instead"
         )
     );
+
     let old =
         UpdateResourceRequest { resource_version: version_of(&created), ..request(None, None) };
     assert_eq!(refused!(h, update_resource, old), stale());
+
     let filters = Some(Filters { kind: "cert".into(), ..Default::default() });
     let listed = done!(h, list_resources, ListResourcesRequest { filters }).resources;
     assert_eq!(listed.iter().map(|r| r.id.as_str()).collect::<Vec<_>>(), [created.id.as_str()]);

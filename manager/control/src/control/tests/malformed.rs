@@ -30,6 +30,7 @@ fn rich() -> ServiceSpec {
     };
     let limits =
         Some(Resources { nano_cpus: 1_000_000, memory_bytes: 4 << 20, ..Default::default() });
+
     ServiceSpec {
         annotations: named("web"),
         task: Some(

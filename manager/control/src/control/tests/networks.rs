@@ -38,9 +38,11 @@ async fn a_network_is_found_by_id_and_by_name() {
         name: name.into(),
         ..Default::default()
     };
+
     for request in [get(&id, ""), get("", "front"), get(&id, "other")] {
         assert_eq!(done!(h, get_network, request).network.unwrap().id, id);
     }
+
     assert_eq!(
         refused!(h, get_network, get("", "back")),
         says(Code::NotFound, "network back not found")
@@ -49,6 +51,7 @@ async fn a_network_is_found_by_id_and_by_name() {
         refused!(h, get_network, get("", "")),
         says(Code::InvalidArgument, "the id of the network must be provided")
     );
+
     create(&h, spec("back")).await;
     let filters = Filters { names: vec!["back".into()], ..Default::default() };
     let listed = done!(
@@ -57,10 +60,12 @@ async fn a_network_is_found_by_id_and_by_name() {
         ListNetworksRequest { filters: Some(filters), ..Default::default() }
     );
     assert_eq!(listed.networks.len(), 1);
+
     assert_eq!(
         refused!(h, create_network, CreateNetworkRequest { spec: Some(spec("back")) }),
         says(Code::AlreadyExists, "network back already exists")
     );
+
     done!(h, remove_network, by_name("back"));
     done!(h, remove_network, by_id(&id));
     assert_eq!(h.store.view().count::<Network>(), 0);
@@ -130,7 +135,7 @@ async fn a_network_asks_only_for_what_it_can_have() {
 }
 
 #[tokio::test]
-async fn what_is_attached_to_holds_a_network() {
+async fn a_network_in_use_by_a_service_or_a_running_task_cannot_be_removed() {
     let h = Harness::new();
     let id = create(&h, spec("front")).await;
     let attached = || TaskSpec {
@@ -138,6 +143,7 @@ async fn what_is_attached_to_holds_a_network() {
         ..container("nginx")
     };
     h.put(service("s", ServiceSpec { task: Some(attached().into()), ..service_spec("web") })).await;
+
     let task = |task_id: &str, state: TaskState, desired: TaskState| Task {
         id: task_id.into(),
         spec: Some(attached().into()),
@@ -148,10 +154,12 @@ async fn what_is_attached_to_holds_a_network() {
     h.put(task("runs", TaskState::Running, TaskState::Running)).await;
     h.put(task("stops", TaskState::Running, TaskState::Shutdown)).await;
     h.put(task("ended", TaskState::Failed, TaskState::Running)).await;
+
     assert_eq!(
         refused!(h, remove_network, by_id(&id)),
         says(Code::FailedPrecondition, "network front is in use by service web, task runs")
     );
+
     let (web, runs) = ("s".parse().unwrap(), "runs".parse().unwrap());
     h.store
         .update(|tx| {
@@ -213,7 +221,7 @@ fn attached(network: &str, address: &str) -> NetworkAttachment {
     }
 }
 
-/// What the answer says of the subnets of a network: in use, available.
+/// Returns each subnet in a network's status, with its used and available addresses.
 fn status_of(network: &Network) -> Option<Vec<(String, u64, u64)>> {
     let text = |status: SubnetStatus| {
         let (address, prefix) = status.subnet;

@@ -261,6 +261,7 @@ async fn a_removed_node_is_shut_out_until_its_certificate_has_run_out() {
     ]
     .into();
     h.put(with_old).await;
+
     let mut params = CertificateParams::default();
     params.not_after = rcgen::date_time_ymd(2027, 6, 1);
     let pem = params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
@@ -270,8 +271,10 @@ async fn a_removed_node_is_shut_out_until_its_certificate_has_run_out() {
     };
     h.put(certified("good", &pem)).await;
     h.put(certified("broken", "no certificate")).await;
+
     done!(h, remove_node, remove("good", false));
     done!(h, remove_node, remove("broken", false));
+
     let shut_out: Vec<_> = h
         .get::<Cluster>("c")
         .unwrap()

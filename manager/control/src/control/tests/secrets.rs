@@ -81,6 +81,7 @@ async fn only_labels_of_a_secret_change() {
         secret_version: version,
         spec: Some(spec),
     };
+
     let only = says(Code::InvalidArgument, "only updates to Labels are allowed");
     assert_eq!(refused!(h, update_secret, request(secret_spec("t", ""))), only);
     assert_eq!(refused!(h, update_secret, request(secret_spec("s", "other"))), only);
@@ -103,6 +104,7 @@ async fn only_labels_of_a_secret_change() {
         ),
         says(Code::InvalidArgument, "the secret's spec is missing")
     );
+
     done!(h, update_secret, request(secret_spec("s", "hunter2")));
 }
 
@@ -201,6 +203,7 @@ async fn a_config_is_shown_with_its_data_and_changes_its_labels_alone() {
     let got =
         done!(h, get_config, GetConfigRequest { config_id: created.id.clone() }).config.unwrap();
     assert_eq!(got.spec.as_ref().unwrap().data, "x");
+
     let request = |spec| UpdateConfigRequest {
         config_id: created.id.clone(),
         config_version: version_of(&got),
@@ -210,6 +213,7 @@ async fn a_config_is_shown_with_its_data_and_changes_its_labels_alone() {
         refused!(h, update_config, request(config_spec("c", "y"))),
         says(Code::InvalidArgument, "only updates to Labels are allowed")
     );
+
     done!(
         h,
         update_config,
@@ -218,6 +222,7 @@ async fn a_config_is_shown_with_its_data_and_changes_its_labels_alone() {
     let listed = done!(h, list_configs, ListConfigsRequest::default()).configs;
     let spec = ConfigSpec { annotations: labelled("c"), ..config_spec("c", "x") };
     assert_eq!(listed[0].spec, Some(spec));
+
     assert_eq!(
         refused!(h, create_config, CreateConfigRequest { spec: Some(config_spec("c", "z")) }),
         says(Code::AlreadyExists, "config c already exists")

@@ -185,7 +185,7 @@ async fn a_published_port_needs_the_ingress_network() {
 }
 
 #[tokio::test]
-async fn what_a_service_refers_to_must_be_there() {
+async fn a_service_may_refer_only_to_existing_objects() {
     let h = with_ingress().await;
     let file = FileTarget { name: "f".into(), ..Default::default() };
     let reference = SecretReference {
@@ -201,6 +201,7 @@ async fn what_a_service_refers_to_must_be_there() {
         refused!(h, create_service, create(spec)),
         says(Code::InvalidArgument, "secret not found: \"key\"; create it first")
     );
+
     let attached = |target: &str| {
         let networks =
             vec![NetworkAttachmentConfig { target: target.into(), ..Default::default() }];

@@ -107,7 +107,7 @@ async fn a_task_is_up_to_date_when_it_is_what_its_service_asks_for() {
     .await;
     h.put(task("e", "gone", 1, "n")).await;
     h.put(Node { id: "n".into(), ..Default::default() }).await;
-    // It was made under other constraints, and its node meets the new ones.
+    // This task was created under other constraints, but its node meets the new ones.
     let placement = Placement { constraints: vec!["node.id==n".into()], ..Default::default() };
     let spec = Some(TaskSpec { placement: Some(placement), ..container("nginx") }.into());
     h.put(Task { spec_version: version(6), spec, ..task("f", "web", 5, "n") }).await;

@@ -33,6 +33,7 @@ async fn volumes_are_created_and_filtered() {
     let a = create(&h, spec("a", "fast", "csi")).await;
     create(&h, spec("b", "slow", "csi")).await;
     create(&h, spec("c", "fast", "other")).await;
+
     let names = |volumes: Vec<Volume>| {
         volumes
             .into_iter()
@@ -51,6 +52,7 @@ async fn volumes_are_created_and_filtered() {
         let listed = names(done!(h, list_volumes, ListVolumesRequest { filters }).volumes);
         assert_eq!(listed.iter().map(String::as_str).collect::<Vec<_>>(), expected);
     }
+
     let got = done!(h, get_volume, GetVolumeRequest { volume_id: a.id.clone() }).volume.unwrap();
     assert_eq!(got, a);
     assert_eq!(

@@ -41,6 +41,8 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     })?;
     unnamed(spec.annotations.as_ref(), "cluster")?;
     at_most(spec, CLUSTER_SPEC_BYTES_MAX, "the cluster's spec")?;
+
+    // Validate the settings that are stored as labels.
     let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
     if let Some(Err((label, why))) = labels.map(LostNodeLimits::read) {
         return refuse(format!("label {label}: {why}"));
@@ -69,6 +71,7 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     {
         return refuse(format!("label {PROMETHEUS_URL_LABEL}: {why}"));
     }
+
     if let Some(ca) = &spec.ca_config {
         if let Some(expiry) = non_negative(ca.node_cert_expiry.as_ref(), "node certificate expiry")?
         {
@@ -87,6 +90,7 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
         })?;
         ca.external_cas.iter().try_for_each(external_ca)?;
     }
+
     let heartbeat = spec.dispatcher.as_ref().and_then(|d| d.heartbeat_period.as_ref());
     if let Some(period) = non_negative(heartbeat, "heartbeat period")? {
         ensure(!period.is_zero(), || {
@@ -101,6 +105,7 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
             )
         })?;
     }
+
     Ok(spec)
 }
 
@@ -153,6 +158,7 @@ mod tests {
             task_defaults: Some(TaskDefaults { log_driver: Some(Driver::default()) }),
             ..named("default")
         };
+
         for (spec, expected) in [
             (named("default"), "ok"),
             (

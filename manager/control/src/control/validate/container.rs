@@ -1,4 +1,4 @@
-//! What runs in a task: image, environment, mounts, health check, secrets and configs.
+//! Validates a container's spec: image, environment, mounts, health check, secrets and configs.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use super::{
 
 /// The shortest period that engines take for a health check.
 const HEALTH_PERIOD_MIN: Duration = Duration::from_millis(1);
-/// What the kernel takes as an OOM score adjustment.
+/// The range of OOM score adjustments that the kernel accepts.
 const OOM_SCORE_ADJ: std::ops::RangeInclusive<i64> = -1000..=1000;
 
 /// A container's spec.
@@ -103,6 +103,7 @@ mod tests {
     fn a_container_is_well_formed() {
         let ulimit = |soft, hard| vec![Ulimit { name: "nofile".into(), soft, hard }];
         let minus = Some(prost_types::Duration { seconds: -1, nanos: 0 });
+
         for (spec, expected) in [
             (container(), "ok"),
             (ContainerSpec::default(), "ContainerSpec: image reference must be provided"),

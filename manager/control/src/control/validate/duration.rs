@@ -73,6 +73,7 @@ mod tests {
             let duration = Duration { seconds, nanos };
             assert_eq!(says(non_negative(Some(&duration), "delay")), expected);
         }
+
         assert_eq!(non_negative(None, "delay"), Ok(None));
     }
 }

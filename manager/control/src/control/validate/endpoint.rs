@@ -21,6 +21,7 @@ pub(super) fn endpoint_spec(endpoint: Option<&EndpointSpec>) -> Checked {
     let Some(endpoint) = endpoint else { return Ok(()) };
     at_most(endpoint, PORTS_BYTES_MAX, "the list of the service's ports")?;
     let resolution = known::<ResolutionMode>(endpoint.mode, "endpoint mode")?;
+
     let mut published = HashSet::new();
     for port in &endpoint.ports {
         let protocol = known::<Protocol>(port.protocol, "port protocol")?;
@@ -34,6 +35,7 @@ pub(super) fn endpoint_spec(endpoint: Option<&EndpointSpec>) -> Checked {
                 port.published_port
             )
         })?;
+
         if resolution == ResolutionMode::Dnsrr && mode == PublishMode::Ingress {
             return refuse(
                 "EndpointSpec: port published with ingress mode can't be used with dnsrr mode; publish it in host \

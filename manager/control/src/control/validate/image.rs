@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_engine_pulls_is_refused() {
+    fn invalid_image_references_are_refused() {
         for image in [
             "Nginx",
             "nginx:",
@@ -72,6 +72,7 @@ mod tests {
                 "{image}"
             );
         }
+
         assert_eq!(says(image_reference("")), "ContainerSpec: image reference must be provided");
     }
 }

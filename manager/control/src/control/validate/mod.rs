@@ -1,4 +1,4 @@
-//! What a spec must look like before it may enter the store.
+//! Validates specs before they are stored.
 //!
 //! Pure functions from a spec to its first fault: no store, no clock, no network. Whether the
 //! things that a spec refers to exist is asked inside the transaction that writes it, not here. The
@@ -41,10 +41,10 @@ pub enum Invalid {
     /// The request is invalid in any state; the code is `InvalidArgument`.
     #[error("{0}")]
     Argument(String),
-    /// It asks for something that is not supported: Unimplemented.
+    /// The spec asks for something that is not supported: Unimplemented.
     #[error("{0}")]
     Unsupported(String),
-    /// It is kept for the managers' own use: PermissionDenied.
+    /// The spec uses something that is reserved for the managers: PermissionDenied.
     #[error("{0}")]
     Forbidden(String),
 }
@@ -88,7 +88,7 @@ fn driver(driver: Option<&skep_proto::swarmkit::Driver>, what: &str) -> Checked 
     }
 }
 
-/// What a validation says, as the tables of the tests spell it.
+/// Formats the result of a validation as the tables of the tests spell it.
 #[cfg(test)]
 pub(crate) fn says<T>(checked: Checked<T>) -> String {
     match checked {

@@ -32,6 +32,7 @@ fn one(mount: &Mount) -> Checked {
     known::<Consistency>(mount.consistency, "mount consistency")?;
     template::expandable(&mount.source, &format!("the source of the mount at {target}"))?;
     template::expandable(&mount.target, &format!("the target of the mount at {target}"))?;
+
     match kind {
         Type::Bind | Type::Npipe | Type::Cluster => ensure(!mount.source.is_empty(), || {
             format!("ContainerSpec: the mount at {target} needs a source: what is mounted there")
@@ -43,6 +44,7 @@ fn one(mount: &Mount) -> Checked {
         }
         Type::Volume => {}
     }
+
     if let Some(bind) = &mount.bind_options {
         known::<Propagation>(bind.propagation, "mount propagation")?;
     }
@@ -54,6 +56,7 @@ fn one(mount: &Mount) -> Checked {
             )
         })?;
     }
+
     if let Some(volume) = &mount.volume_options {
         if !stays_inside(&volume.subpath) {
             return refuse(format!(
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn mounts_have_a_place_of_their_own() {
+    fn mounts_need_a_unique_target_and_a_source_that_fits_their_type() {
         for (list, expected) in [
             (vec![], "ok"),
             (

@@ -99,11 +99,13 @@ fn ipam_config(config: &IpamConfig) -> Checked {
     ensure(!other, || {
         format!("ipam: subnet {subnet} is not of the family {}", family.as_str_name())
     })?;
+
     let has_addresses =
         !config.range.is_empty() || !config.gateway.is_empty() || !config.reserved.is_empty();
     ensure(!(subnet.addr().is_unspecified() && has_addresses), || {
         format!("ipam: {subnet} gives only a size; name the subnet to choose addresses in it")
     })?;
+
     if !config.range.is_empty() {
         let Ok(range) = config.range.parse::<IpNet>() else {
             return refuse(format!(
@@ -115,6 +117,7 @@ fn ipam_config(config: &IpamConfig) -> Checked {
             format!("ipam: subnet {subnet} does not contain range {range}")
         })?;
     }
+
     if !config.gateway.is_empty() {
         within(&subnet, &config.gateway, "gateway")?;
     }
@@ -179,6 +182,7 @@ mod tests {
             config_from: Some(ConfigFrom::Network("c".into())),
             ..driven(driver)
         };
+
         for (spec, expected) in [
             (named("n"), "ok"),
             (driven("overlay"), "ok"),
@@ -283,6 +287,7 @@ mod tests {
         ] {
             assert_eq!(addresses(vec![one]), expected);
         }
+
         let reserved = [("router".to_owned(), "10.2.0.1".to_owned())].into();
         assert_eq!(
             addresses(vec![IpamConfig { reserved, ..config("10.1.0.0/16", "", "") }]),

@@ -48,6 +48,7 @@ pub(super) fn config_references(spec: &ContainerSpec) -> Checked {
             }
         }
     }
+
     let source = spec.privileges.as_ref().and_then(|p| p.credential_spec.as_ref()?.source.as_ref());
     if let Some(Source::Config(id)) = source {
         let runtime = |reference: &ConfigReference| {

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_service_is_looked_at() {
+    fn each_part_of_a_service_is_validated() {
         let update = Some(UpdateConfig { max_failure_ratio: 2.0, ..Default::default() });
         let fat = || Annotations {
             name: "web".into(),
@@ -155,6 +155,7 @@ mod tests {
         };
         let huge = TaskSpec { runtime: Some(Runtime::Container(huge)), ..Default::default() };
         let one = || service(replicated(1));
+
         for (spec, expected) in [
             (None, "the service's spec is missing"),
             (Some(ServiceSpec { annotations: None, ..one() }), "service: the name is missing"),

@@ -81,6 +81,7 @@ mod tests {
     fn a_task_has_a_runtime() {
         let attachment = Some(Runtime::Attachment(NetworkAttachmentSpec::default()));
         let constraint = Placement { constraints: vec!["x".into()], ..Default::default() };
+
         for (spec, expected) in [
             (container(), "ok"),
             (TaskSpec::default(), "the task's spec has no runtime: say which container it runs"),

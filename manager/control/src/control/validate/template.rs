@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_be_expanded_is_refused() {
+    fn invalid_templates_are_refused() {
         for (template, fault) in [
             ("{{", "unclosed action"),
             ("{{.Service.ID", "unclosed action"),

@@ -33,6 +33,7 @@ mod tests {
     fn an_update_config_is_in_range() {
         let minus = Some(Duration { seconds: 0, nanos: -1 });
         let ratio = |max_failure_ratio| UpdateConfig { max_failure_ratio, ..Default::default() };
+
         for (config, expected) in [
             (ratio(0.0), "ok"),
             (ratio(1.0), "ok"),

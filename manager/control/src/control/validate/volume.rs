@@ -34,6 +34,7 @@ pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     at_most(spec, VOLUME_BYTES_MAX, "the volume's spec")?;
     let driver = required(&spec.driver, "volume: the driver")?;
     ensure(!driver.name.is_empty(), || "volume: the driver must have a name".into())?;
+
     let access = required(&spec.access_mode, "volume: the access mode")?;
     let scope = known::<Scope>(access.scope, "volume scope")?;
     let sharing = known::<Sharing>(access.sharing, "volume sharing")?;
@@ -42,6 +43,7 @@ pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     })?;
     required(&access.access_type, "volume: the access type (block or mount)")?;
     known::<VolumeAvailability>(spec.availability, "volume availability")?;
+
     let mut keys = HashSet::new();
     for secret in &spec.secrets {
         ensure(!secret.key.is_empty() && !secret.secret.is_empty(), || {
@@ -51,6 +53,7 @@ pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
             format!("volume: the secret key {} is given twice", shown(&secret.key))
         })?;
     }
+
     if let Some(capacity) = &spec.capacity_range {
         let (least, most) = (capacity.required_bytes, capacity.limit_bytes);
         ensure(least >= 0 && most >= 0 && (most == 0 || least <= most), || {
@@ -83,10 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_says_who_makes_it_and_how_it_is_used() {
+    fn a_volume_needs_a_driver_and_an_access_mode() {
         let secret = |key: &str| VolumeSecret { key: key.into(), secret: "s".into() };
         let range =
             |required_bytes, limit_bytes| Some(CapacityRange { required_bytes, limit_bytes });
+
         for (spec, expected) in [
             (volume(), "ok"),
             (VolumeSpec { driver: None, ..volume() }, "volume: the driver is missing"),

@@ -1,4 +1,4 @@
-//! Who may make, see and restore the backups of a stack's volumes.
+//! Access rules for making, viewing and restoring the backups of a stack's volumes.
 //!
 //! Only the leader knows what a request would save, read and move. It asks the public functions
 //! here about each of those volumes. `replies` has what users see of the results.

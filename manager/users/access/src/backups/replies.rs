@@ -11,7 +11,8 @@ use skep_proto::{
 
 use crate::{Refusal, Scope, redact::Visible, replies::Reply, scope::stack_of, volumes::sees};
 
-/// What replaces an error. It may quote restic, and so the URL of the repository.
+/// The text that users see instead of an error. The real one may quote restic, and so the URL of
+/// the repository.
 const HIDDEN_CAUSE: &str = "ask an administrator, who finds the cause in the leader's log";
 
 fn sees_volume(scope: &Scope<'_>, name: &str) -> bool {

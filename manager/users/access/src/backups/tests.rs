@@ -176,6 +176,7 @@ async fn a_viewer_sees_the_results_of_its_volumes_and_nothing_of_the_repository(
             ..Default::default()
         }
     };
+
     for (stack, counts) in [("shop", (1, 3)), ("", (2, 4))] {
         let principal = user(Role::Viewer, stack);
         let scope = Scope { tables: &view, principal: &principal };
@@ -199,6 +200,7 @@ async fn a_viewer_sees_the_results_of_its_volumes_and_nothing_of_the_repository(
             ],
             ..Default::default()
         };
+
         assert_eq!((summary.filter(&scope), runs.filter(&scope)), (Ok(true), Ok(true)));
         assert_eq!((summary.statuses.len(), runs.runs.len()), counts);
         let shown = format!("{summary:?} {runs:?}");

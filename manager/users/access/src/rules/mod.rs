@@ -1,4 +1,4 @@
-//! What each rpc needs, and how its encoded messages are checked and filtered.
+//! The permission that each rpc needs, and how its encoded messages are checked and filtered.
 
 mod table;
 
@@ -27,8 +27,8 @@ pub enum Need {
     Anybody,
     /// Every user, also without a grant.
     User,
-    /// Who has the permission in any stack. The request or the replies say which stack is
-    /// concerned.
+    /// The caller needs the permission in at least one stack. The request or the replies say which
+    /// stack is concerned.
     Somewhere(Permission),
     /// The caller needs the permission in all stacks.
     Everywhere(Permission),
@@ -83,7 +83,8 @@ impl Decoded {
         (self.target)(&*self.message, tables).unwrap_or_default()
     }
 
-    /// The same for a user, who may have seen and sent only a part of a spec.
+    /// Returns the audit target of a user's request. The user may have seen and sent only a part of
+    /// a spec.
     pub fn target_for(&self, scope: &Scope<'_>) -> Target {
         self.get().map_or_else(
             || self.target(scope.tables),

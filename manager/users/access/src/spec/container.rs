@@ -6,7 +6,8 @@ use skep_proto::swarmkit::{Config, ContainerSpec, Driver, Privileges, config_ref
 use super::{Checked, Checker, never};
 use crate::policy::{Exception, Feature, capability};
 
-/// What every container has, so that a spec can drop all capabilities and add some back.
+/// The capabilities that every container has by default. A spec may drop all capabilities and add
+/// these back.
 const DEFAULT_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",

@@ -43,11 +43,13 @@ impl Checker<'_> {
         if new.claims.is_empty() && new.of_routers.is_empty() {
             return Ok(());
         }
+
         let mut names = new.claims.iter().map(|claim| &claim.name).chain(&new.of_routers);
         if let Some(name) = names.find(|name| is_of_dashboard(self.tables, name)) {
             return Err(Forbidden(format!("the host name {name} belongs to the dashboard")));
         }
         new.claims.iter().try_for_each(|claim| self.host(&claim.name))?;
+
         for stored in self.tables.all::<Service>().filter_map(|service| service.spec.as_ref()) {
             if stack_in(stored.annotations.as_ref()) == Some(self.stack) {
                 ours.add(stored);
@@ -55,6 +57,7 @@ impl Checker<'_> {
                 others.add(stored);
             }
         }
+
         let by_label = new.claims.iter().filter(|claim| intrudes(claim, &ours, &others));
         let by_router = new
             .of_routers

@@ -77,7 +77,7 @@ impl Checker<'_> {
                 &format!("using the service's stored registry credentials for image {shown}"),
             );
         }
-        // Who has the same credentials can pull the image anyway.
+        // A caller with the same credentials can pull the image anyway.
         let is_private = |other: &ContainerSpec| {
             is_same(other) && auth(other).and_then(login).is_some_and(|theirs| Some(theirs) != own)
         };

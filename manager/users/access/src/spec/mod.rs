@@ -102,7 +102,7 @@ impl<'c> Checker<'c> {
         self.services([(old, spec)])
     }
 
-    /// The same for several services, each with its old spec.
+    /// Checks the specs of several services, each paired with its old spec.
     pub fn services<'s>(
         &self,
         specs: impl IntoIterator<Item = (Option<&'s ServiceSpec>, &'s ServiceSpec)>,

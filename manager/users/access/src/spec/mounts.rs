@@ -154,6 +154,7 @@ mod tests {
         let exceptions = vec!["volume=blog_data".to_owned(), "volume=shop_media".to_owned()];
         let policy = StackPolicy { stack: "shop".into(), exceptions, ..Default::default() };
         store.update(|tx| skep_records::save(tx, &policy)).await.unwrap();
+
         let mounts = ["shop_data", "shop_media", "blog_data"].map(|name| Mount {
             r#type: Type::Volume.into(),
             source: name.into(),
@@ -163,6 +164,7 @@ mod tests {
         let container = ContainerSpec { mounts: mounts.into(), ..Default::default() };
         let runtime = Some(Runtime::Container(container.clone()));
         let task = TaskSpec { runtime, ..Default::default() };
+
         for (mode, only, expected) in [
             ("stop", "/shop_data", None),
             ("files", "/shop_data,/shop_media", None),
@@ -178,6 +180,7 @@ mod tests {
                 mode: Some(service_spec::Mode::Replicated(Default::default())),
                 ..Default::default()
             };
+
             let refusal = Checker::new(&store.view(), "shop").mounts(&spec, &container).err();
             let refusal = refusal.map(|forbidden| forbidden.to_string());
             assert_eq!(refusal.is_some(), expected.is_some(), "{mode} {only}: {refusal:?}");

@@ -27,7 +27,8 @@ impl Checker<'_> {
             && !self.has_longer_owner(name, &['_'])
     }
 
-    /// The same for a router, service or middleware of Traefik, which takes `_` for `-`.
+    /// Returns whether the stack owns the name of a Traefik router, service or middleware. Traefik
+    /// treats `_` as `-`.
     pub(super) fn owns_proxy_name(&self, name: &str) -> bool {
         let (name, stack) =
             (name.replace('_', "-"), self.stack.replace('_', "-").to_ascii_lowercase());

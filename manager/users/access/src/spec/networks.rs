@@ -92,6 +92,7 @@ impl Checker<'_> {
         if names.is_empty() {
             return Ok(());
         }
+
         let taken = self.names_of_others(&network.id);
         for name in names {
             let may_be_public = name.contains(['.', '{']);
@@ -101,6 +102,7 @@ impl Checker<'_> {
                     bare(&name)
                 )));
             }
+
             let service = name.trim_start_matches("tasks.");
             let is_reserved =
                 service.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
@@ -115,6 +117,7 @@ impl Checker<'_> {
             } else {
                 continue;
             };
+
             if !self.has(Feature::Aliases) {
                 self.lacks(
                     format!("{why} (rename the service, its alias or its host name)"),

@@ -13,7 +13,7 @@ use skep_proto::{
 use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};
 
-/// What a task may reserve, unless the policy has a limit.
+/// The most CPU and memory that a task may reserve, unless the policy has a limit.
 const DEFAULT_NANO_CPUS_MAX: i64 = 4_000_000_000;
 const DEFAULT_MEMORY_BYTES_MAX: i64 = 8 << 30;
 

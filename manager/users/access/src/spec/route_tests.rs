@@ -42,6 +42,7 @@ async fn a_deployer_takes_nothing_of_another_stack_without_a_grant() {
         let secret = Secret { id: name.replace('_', ""), spec, ..Default::default() };
         store.update(|tx| tx.create(secret)).await.unwrap();
     }
+
     let router = "traefik.http.routers.blog.rule=Host(`shop.a.org`)";
     for (labels, needed) in [
         ("skep.https=blog.a.org/feed,new.a.org/x", ""),
@@ -66,6 +67,7 @@ async fn a_deployer_takes_nothing_of_another_stack_without_a_grant() {
                 .with_names()
                 .service(None, &spec("blog_new", labels))
         };
+
         if !needed.is_empty() {
             let refusal = check("").await.expect_err(labels).to_string();
             assert!(refusal.contains(&format!("allow blog {needed}'")), "{labels}: {refusal}");

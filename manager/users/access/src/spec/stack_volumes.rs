@@ -22,8 +22,8 @@ impl Checker<'_> {
         self.named(Kind::Volume, name, self.own_name(name).and_then(|()| self.volume(name)))
     }
 
-    /// The same for work that stops the tasks of a volume. No exception allows that if one of them
-    /// is outside of the stack.
+    /// Checks a volume for an operation that stops the tasks that mount it. No exception allows
+    /// that if one of them is outside of the stack.
     pub(crate) fn exclusive_volume(&self, name: &str) -> Result<(), Refusal> {
         let mounts_it = |service: &Service| {
             let planned = service.spec.iter().flat_map(|spec| of_slot(spec, *slots(spec).start()));
@@ -122,11 +122,13 @@ mod tests {
             let policy = StackPolicy { stack: stack.into(), exceptions, ..Default::default() };
             store.update(|tx| skep_records::save(tx, &policy)).await.unwrap();
         }
+
         let grants = vec![Grant::new(Role::Deployer, "shop")];
         let principal =
             Principal { name: "ci".into(), grants, credential: String::new(), expires_at: None };
         let view = store.view();
         let scope = Scope { tables: &view, principal: &principal };
+
         let plain = || service("shop_db", Type::Volume, "shop_data", &[]);
         for (stack, name, spec, is_allowed) in [
             ("shop", "shop_data", plain(), true),
@@ -144,6 +146,7 @@ mod tests {
             let request = SeedVolumeRequest { stack, name, services, ..Default::default() };
             assert_eq!(request.check(&scope).is_ok(), is_allowed, "{request:?}");
         }
+
         for (volume, network, is_allowed) in [
             ("shop_data", "shop_default", true),
             ("blog_data", "shop_default", false),

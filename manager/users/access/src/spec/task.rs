@@ -1,4 +1,4 @@
-//! What a task gives its container, whichever spec it was made from.
+//! Checks what a task gives its container, whichever spec the task was created from.
 
 use skep_objects::{
     labels::{API_ROLE, STACK},

@@ -1,4 +1,4 @@
-//! Who sees the operations of volumes.
+//! Tests of which users see the operations on volumes.
 
 use skep_proto::skep::{Grant, Role, VolumeOperation};
 use skep_store::Store;

@@ -29,6 +29,8 @@ struct Validity<'a> {
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::NodeCertificate;
     let time = |seconds: i64| UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or(0));
+
+    // Managers report their own certificates. The other nodes' certificates come from the store.
     let mut all: Vec<Validity<'_>> = facts
         .reports()
         .filter(|(_, report)| report.certificate_not_after != 0)
@@ -47,16 +49,19 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let (not_before, not_after) = (certificate.not_before, certificate.not_after);
         Some(Validity { node_id: &node.id, name: names::hostname(node), not_before, not_after })
     }));
+
     let early: Vec<&Validity<'_>> = all.iter().filter(|node| node.not_before > facts.now).collect();
     if !early.is_empty() {
         return vec![not_valid_yet(&early, facts.now)];
     }
+
     let is_late = |node: &&Validity<'_>| is_overdue(node.not_before, node.not_after, facts.now);
     let late: Vec<&Validity<'_>> = all.iter().filter(is_late).collect();
     if late.is_empty() {
         let what = "all nodes renew their certificates in time";
         return (!all.is_empty()).then(|| Finding::fine(ID, what)).into_iter().collect();
     }
+
     let has_expired = late.iter().any(|node| node.not_after <= facts.now);
     let ends: Vec<String> = late
         .iter()
@@ -108,6 +113,7 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
     if let Some(finding) = rotation(facts, cluster) {
         return vec![finding];
     }
+
     let digests: BTreeSet<&String> =
         facts.reports().map(|(_, report)| &report.root_digest).collect();
     if digests.len() > 1 {
@@ -124,6 +130,7 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
                 .advice(Risk::StopsTasks, last_resort),
         ];
     }
+
     let ends = match root_end(cluster) {
         Ok(ends) => ends,
         Err(error) => {

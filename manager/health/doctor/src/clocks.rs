@@ -9,13 +9,15 @@ use super::{Facts, name, objects};
 
 const ID: Id = Id::ClockDifference;
 
-/// Of three clocks and more, the one in the middle is taken to be right.
+/// Checks that the clocks of the managers agree. With three or more clocks, the median is assumed
+/// to be right.
 pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
     let mut clocks: Vec<(i64, &DiagnosisManager)> =
         facts.reports().map(|(manager, _)| (manager.clock_offset_micros, manager)).collect();
     if clocks.len() < 2 {
         return Vec::new();
     }
+
     clocks.sort_by_key(|(offset, _)| *offset);
     let (middle, _) = clocks[clocks.len() / 2];
     let difference = |offset: i64| Duration::from_micros(offset.abs_diff(middle));
@@ -25,6 +27,7 @@ pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
         let what = format!("the clocks of {} managers agree", clocks.len());
         return vec![Finding::fine(ID, what)];
     };
+
     let apart: Vec<_> =
         clocks.iter().filter(|(offset, _)| rule::severity(difference(*offset)).is_some()).collect();
     let texts: Vec<String> = apart
@@ -34,6 +37,7 @@ pub fn clocks(facts: &Facts<'_>) -> Vec<Finding> {
             format!("{} is {} s {direction}", name(manager), difference(*offset).as_secs())
         })
         .collect();
+
     let what = format!("the clocks of the managers differ: {}", shortened(&texts));
     vec![
         Finding::new(ID, severity, title!("the clock differs from those of other managers"), what)

@@ -32,15 +32,19 @@ fn encrypted_overlays(tables: &Tables) -> Option<Finding> {
     if faulty.is_empty() || others.is_empty() {
         return None;
     }
+
     let mut encrypted = overlay::all(tables);
     encrypted.retain(Overlay::is_encrypted);
     if encrypted.is_empty() {
         return None;
     }
+
+    // The fault has an effect only on a network with tasks that spans both kinds of engine.
     let is_split = encrypted.iter().any(|overlay| {
         let count = overlay.members.iter().filter(|member| has_other_ipsec(member.node)).count();
         overlay.has_tasks() && 0 < count && count < overlay.members.len()
     });
+
     let names: Vec<&str> = encrypted.iter().map(Overlay::name).collect();
     let what = format!(
         "encrypted overlay networks ({}) pass no traffic between the Docker Engine on {} and \

@@ -226,6 +226,7 @@ mod tests {
             };
             let job_status =
                 (mode == job).then(|| JobStatus { job_iteration, ..Default::default() });
+
             let store = Store::system();
             let _solo = lead_alone(&store);
             let service =
@@ -233,6 +234,7 @@ mod tests {
             let service = &store.update(|tx| tx.create(service)).await.unwrap();
             let timestamp = service.meta.unwrap().created_at;
             let created = SystemTime::try_from(timestamp.unwrap()).unwrap();
+
             let mut earlier = None;
             for (number, state) in states.iter().enumerate() {
                 let mut task = Task {
@@ -252,6 +254,7 @@ mod tests {
                 }
                 earlier = Some(store.update(|tx| tx.create(task)).await.unwrap());
             }
+
             let now = created + Duration::from_secs(age);
             assert_eq!(service_health(&store.view(), service, now).summary, expected, "{states:?}");
         }

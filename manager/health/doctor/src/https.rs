@@ -58,7 +58,8 @@ pub fn routes(facts: &Facts<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
-/// What Skep's own request for the name has found is clearer than the CA's error.
+/// Returns advice for a certificate order that has failed. Prefers the result of Skep's own request
+/// for the host name, which is clearer than the CA's error.
 fn order_advice(tables: &Tables, name: &str) -> String {
     let record = skep_records::get_readable::<SiteCertificate>(tables, &[name]);
     let step = match record.filter(|record| !record.check_problem.is_empty()) {
@@ -78,6 +79,7 @@ fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Fi
         } else {
             return None;
         };
+
     let title = if !summary.route_problems.is_empty() {
         title!("requests do not reach the service")
     } else if summary.issued.is_none() {
@@ -85,6 +87,7 @@ fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Fi
     } else {
         title!("the certificate needs attention")
     };
+
     let finding = if summary.failures > 0 {
         let args = ["certificate", "renew", &summary.name];
         let renew = Action::skep(Risk::None, ActionKind::RenewCertificate, args);
@@ -94,6 +97,7 @@ fn finding(tables: &Tables, summary: &CertificateSummary, now: i64) -> Option<Fi
         Finding::new(ID, severity, title, summary.sentence())
             .advice(Risk::None, "See docs/guides/https.md.")
     };
+
     let certificate = Object::named(ObjectKind::Certificate, &summary.name);
     let service = (!summary.service_id.is_empty())
         .then(|| Object::new(ObjectKind::Service, &summary.service_id, &summary.service_name));

@@ -73,6 +73,7 @@ pub fn outdated(facts: &Facts<'_>) -> Vec<Finding> {
             | None => {}
         }
     }
+
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
     found.extend(available(due));
@@ -139,6 +140,7 @@ pub fn stopped(facts: &Facts<'_>) -> Vec<Finding> {
             services.filter(|service| image_of(service.task_spec()) == update.image),
         );
         services.first()?;
+
         let is_concerned = |id: &String| {
             update.watched_service_ids.contains(id)
                 || services.iter().any(|service| service.id == *id)
@@ -147,6 +149,7 @@ pub fn stopped(facts: &Facts<'_>) -> Vec<Finding> {
         let is_broken = health
             .any(|health| is_concerned(&health.service_id) && health.level() != Level::Running);
         let severity = if is_broken { Severity::Problem } else { Severity::Note };
+
         let finding = Finding::new(
             Id::ImageUpdateFailed,
             severity,
@@ -162,6 +165,7 @@ pub fn stopped(facts: &Facts<'_>) -> Vec<Finding> {
         let finding = finding.objects(services.iter().map(|service| objects::service(service)));
         Some(if is_broken { with_restore(finding, update) } else { finding })
     };
+
     stopped.iter().rev().filter_map(finding).take(LISTED_MAX).collect()
 }
 

@@ -1,4 +1,4 @@
-//! What is wrong, as pure functions of the managers' reports and the stored objects.
+//! The checks of `skep doctor`, as pure functions of the managers' reports and the stored objects.
 //!
 //! Each check reports its findings, or that nothing is wrong. A check that does not apply reports
 //! nothing.
@@ -77,7 +77,7 @@ pub struct Facts<'a> {
     pub managers: &'a [DiagnosisManager],
     /// The objects of the swarm, as far as the manager that is asked knows them.
     pub tables: Option<&'a Tables>,
-    /// What the nodes have reported to that manager.
+    /// The resource usage and other data that the nodes have reported to the manager that is asked.
     pub samples: Option<&'a skep_resource_usage::Samples>,
 }
 

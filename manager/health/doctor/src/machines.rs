@@ -50,6 +50,7 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
                     .actions([Action::shell(Risk::None, "dmesg --level err,warn")]),
             ];
         }
+
         let free = match machine.disk_error.as_str() {
             "" => Ok(machine.disk_bytes_free),
             error => Err(error),
@@ -58,6 +59,7 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
             finding.detail = format!("{name}: {}", finding.detail);
             finding
         });
+
         let millis = machine.disk_sync_micros / 1000;
         let slow = (machine.disk_sync_micros > SYNC_MICROS_MAX).then(|| {
             let what = format!(
@@ -68,6 +70,7 @@ pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
                 .advice(Risk::None, advice)
                 .actions([Action::shell(Risk::None, "iostat -x 1 5")])
         });
+
         space.into_iter().chain(slow).collect()
     })
 }

@@ -59,6 +59,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     if !facts.has_group() {
         return Vec::new();
     }
+
     let voters = voters(facts);
     let members = voters.len();
     let answering = voters.into_iter().filter(|manager| works(facts, manager)).count();
@@ -71,6 +72,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
                 .advice(Risk::None, advice),
         ];
     };
+
     let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
         report.raft.as_ref().is_some_and(|raft| raft.leader_raft_id != 0)
     };
@@ -84,6 +86,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
                 .actions([show]),
         ];
     }
+
     let add = "Add managers until there are 3, which can lose one, or 5, which can lose two.";
     let join = Action::run(Risk::None, ["skep", "swarm", "join-token", "manager"]);
     let too_few = |id, title, what: &str| {
@@ -119,6 +122,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
         facts.managers.iter().filter(|manager| manager.report.is_none()).partition(|m| !answers(m));
     let unexplained =
         silent.into_iter().filter(|manager| addresses::of_manager(facts, manager).is_none());
+
     let of_silent = unexplained.map(|manager| {
         let what = format!(
             "manager {} at {} does not answer: {}",
@@ -138,6 +142,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
             .actions([demote, remove])
             .objects([objects::manager(manager)])
     });
+
     let names: Vec<&str> = other.iter().map(|manager| name(manager)).collect();
     let what = format!(
         "{} cannot report about itself, because it is a stock manager: {}",
@@ -147,6 +152,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let title = title!("a manager cannot report about itself");
     let unsupported = Finding::new(Id::ManagerUnsupported, Severity::Unchecked, title, what)
         .objects(other.iter().copied().map(objects::manager));
+
     of_silent.chain((!names.is_empty()).then_some(unsupported)).collect()
 }
 

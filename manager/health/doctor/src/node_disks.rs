@@ -45,6 +45,7 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
     })?;
     let is_full =
         disk.free_bytes < FREE_BYTES_FULL || disk.total_inodes > 0 && disk.free_inodes == 0;
+
     let name = names::hostname(node);
     let what = format!("{name}: only {free} are free for Docker in {}", disk.path);
     let advice = "Images cannot be pulled, and volumes not written, on a full disk. Remove the \
@@ -55,6 +56,7 @@ fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Findi
         commands.push(enable_cleanup());
     }
     commands.push(Action::run(Risk::None, ["docker", "system", "df"]));
+
     Some(
         Finding::new(Id::NodeDisk, severity, title!("Docker's disk is nearly full"), what)
             .advice(Risk::None, advice)
@@ -103,6 +105,7 @@ pub fn large_logs(facts: &Facts<'_>) -> Vec<Finding> {
             log.container_name,
             log.size_bytes as f64 / f64::from(1 << 30)
         );
+
         let found = Finding::warning(Id::LargeLog, title!("a log is large"), what);
         match service {
             Some(service) => {
@@ -131,6 +134,7 @@ pub fn large_logs(facts: &Facts<'_>) -> Vec<Finding> {
                 .objects([objects::node(node)]),
         }
     };
+
     let logs = machines(tables).flat_map(|node| {
         let logs = samples.of_machine(node).into_iter().flat_map(|machine| &machine.large_logs);
         logs.map(move |log| finding(node, log))

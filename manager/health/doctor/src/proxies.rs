@@ -213,11 +213,13 @@ mod tests {
             store.update(|tx| tx.create(service)).await.unwrap();
         }
         store.update(|tx| tx.create(engine("a"))).await.unwrap();
+
         let view = store.view();
         assert_eq!(
             brief(options(&Facts { tables: Some(&view), ..facts(&[]) })),
             ["proxy-options Note"]
         );
+
         for (address, severity, end) in [
             ("172.18.0.1", Severity::Note, "one address, 172.18.0.1"),
             ("198.19.255.1", Severity::Note, "one address, 198.19.255.1"),

@@ -41,6 +41,7 @@ pub fn needed(facts: &Facts<'_>) -> Vec<Finding> {
 
 fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) -> Option<Finding> {
     nodes.first()?;
+
     let has_window =
         |node: &&Node| pairing::label(node, REBOOT_WINDOW_LABEL).and_then(schedule_in).is_some();
     let round = reboots::round(tables).unreadable_as_absent();
@@ -50,6 +51,7 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
     if !reboots::has_ended(&round) && nodes.iter().all(is_in_round) {
         return None;
     }
+
     let is_planned =
         nodes.iter().all(has_window) && !is_postponed && round.phase() != Phase::Failed;
     let mut what = format!("{what} {}", shown(nodes));
@@ -58,6 +60,7 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
     } else if is_postponed {
         what.push_str(&format!("; the last window was missed: {}", round.message));
     }
+
     let (risk, option) = if id == Id::RebootNeeded {
         (Risk::StopsTasks, None)
     } else {
@@ -77,6 +80,7 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
 pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let mut found = Vec::new();
+
     let stops = list_readable::<MachineStop>(tables, &[]).filter(|stop| stop.returned_at == 0);
     let stopped = Vec::from_iter(
         stops.filter_map(|stop| tables.get_text::<Node>(&stop.node_id)).map(|node| &**node),
@@ -92,6 +96,7 @@ pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
                 .objects(objects::nodes(&stopped)),
         );
     }
+
     let Ok(round) = reboots::round(tables) else { return found };
     if round.phase() == Phase::Waiting && !round.message.is_empty() {
         let what = format!("the round of reboots waits: {}", round.message);
@@ -111,6 +116,7 @@ pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
             what,
         ));
     }
+
     found.extend(failed(&round, skep_https::seconds(facts.now)));
     found
 }

@@ -46,6 +46,7 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
             _ => String::new(),
         };
         let what = format!("service {}: {failures}{cause}", names::service(service));
+
         let (advice, action) = if last.is_some_and(|task| state(task) == TaskState::Rejected as i32)
         {
             (
@@ -55,10 +56,12 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
         } else {
             ("Read its logs:", actions::show_logs(service))
         };
+
         let title = title!("tasks keep failing");
         let finding = Finding::problem(Id::ServiceFailures, title, what).advice(Risk::None, advice);
         Some(finding.actions([action]).objects([objects::service(service)]))
     };
+
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }
 

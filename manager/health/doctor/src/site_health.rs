@@ -1,4 +1,4 @@
-//! What visitors get for the host names of each service, in a few words.
+//! Summarizes in a few words how each host name of a service responds to visitors.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -115,7 +115,7 @@ fn with_sites(mut health: ServiceHealth, sites: Vec<SiteHealth>) -> ServiceHealt
     ServiceHealth { sites, ..health }
 }
 
-/// What is known about one name of a service.
+/// The known facts about one host name of a service.
 #[derive(Clone, Copy, Default)]
 struct Evidence<'e> {
     failure: Option<&'e SiteFailure>,

@@ -115,7 +115,7 @@ fn finding(
     Some(finding.parts(failing).actions(commands).objects([objects::service(service)]))
 }
 
-/// What the requests get, and what to do.
+/// Returns a description of how the requests to a site fail, and advice for fixing it.
 fn explained(failure: &SiteFailure) -> (String, &'static str) {
     const IMPORT: &str =
         "Import a valid one with 'skep certificate import', or see the proxy's log.";

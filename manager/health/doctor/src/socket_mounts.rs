@@ -14,6 +14,7 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
         let wrong = report.socket_mounts.iter().filter(|mount| !mount.is_current);
         let (unchecked, blocked): (Vec<_>, Vec<_>) =
             wrong.partition(|mount| mount.obstacle.is_empty());
+
         let machine = name(manager);
         found.extend(rule::old_connections(machine, &report.socket_mounts));
         if unchecked.is_empty() {
@@ -32,6 +33,7 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
             );
         }
     }
+
     if found.is_empty() && count > 0 {
         let what = format!("the right Docker socket is in {}", counted(count, "container"));
         found.push(Finding::fine(rule::ID, what));

@@ -65,6 +65,7 @@ pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
                 .objects(users.iter().copied().map(objects::service))
         }));
     }
+
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);
     found.extend(without_backup(tables, samples, &listed));
@@ -113,6 +114,7 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
     let user = service_names
         .iter()
         .find_map(|user| service(tables, user).filter(|user| !is_global(user)))?;
+
     pins::is_pinned(tables, name).then(|| {
         let what = format!(
             "{} uses volume {name} on {hostname}, which is pinned on another node",

@@ -21,7 +21,7 @@ const CONSEQUENCE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Failed tasks are counted for five minutes, so that finding outlasts the outage.
 const FAILURES_TIMEOUT: Duration = Duration::from_secs(6 * 60);
 
-/// What a receiver has been told, and has not ended.
+/// The findings that were reported to a receiver and have not ended.
 pub struct Causes<'h> {
     history: &'h History,
     open: BTreeSet<Key>,
@@ -89,7 +89,7 @@ fn is_about_paths(item: &Item) -> bool {
 /// Whether the consequences of these new findings are still unknown.
 pub fn are_unfolding<'i>(began: impl Iterator<Item = &'i Item>, history: &History) -> bool {
     let starting = Vec::from_iter(history.check.expected.iter().flat_map(|item| &item.object_ids));
-    // What only one check has found is in no message yet.
+    // A finding that only one check has seen is not in any message yet.
     let is_fresh = |item: &Item| {
         keys(item).iter().any(|key| history.present_for(key, item.is_problem).is_zero())
     };

@@ -51,6 +51,7 @@ pub fn compose(
     if began.is_empty() && past.is_empty() && !ends::is_due(receiver, history) {
         return None;
     }
+
     for item in began.iter_mut().filter(|item| item.happened_at == 0) {
         let is_whole =
             |found: &Item| found.kind == item.kind && found.object_ids == item.object_ids;
@@ -59,12 +60,15 @@ pub fn compose(
         }
         item.began_at = beginning(item, receiver);
     }
+
     let not_replaced = |old: &Item| {
         narrowed(old, |key| !began.iter().any(|new| replaces(new, old, key)), &name_of)
     };
     let open = Vec::from_iter(findings(receiver).filter_map(not_replaced));
     let Ends { mut ended, unchanged: mut reported, remainders } =
         ends::ends(&open, history, now, &name_of);
+
+    // Build the list of findings that the receiver knows after this message.
     reported.extend(remembered_failures(receiver, history, now));
     reported.extend(began.iter().cloned());
     for remainder in remainders {
@@ -76,9 +80,11 @@ pub fn compose(
             text.clear();
         }
     }
+
     began.extend(past);
     began.sort_by_key(rank);
     ended.sort_by_key(rank);
+
     let unlisted = began.iter().skip(LISTED_MAX).take(UNLISTED_MAX);
     let message = Notification {
         created_at: now,

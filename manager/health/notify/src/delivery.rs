@@ -63,7 +63,7 @@ struct Delivery {
     unsaved: Option<Sent>,
 }
 
-/// What has become of a message.
+/// The outcome of sending a message.
 struct Sent {
     message: Notification,
     /// The addresses that were tried, and those of them that were refused.
@@ -118,18 +118,22 @@ impl Delivery {
                     continue;
                 }
             };
+
+            // A recipient that still waits for an earlier message must not get this one first.
             let (mut deferred_to, tried): (Vec<_>, Vec<_>) =
                 wanted.into_iter().partition(|address| behind.contains(address));
             let mut refused = Vec::new();
             if !tried.is_empty() || deferred_to.is_empty() {
                 refused = self.send(receiver, message, &tried).await?;
             }
+
             let temporary = refused.iter().filter(|refusal| refusal.is_temporary);
             deferred_to.extend(temporary.map(|refusal| refusal.address.clone()));
             behind.extend(deferred_to.iter().cloned());
             self.unsaved = Some(Sent { message: message.clone(), tried, refused, deferred_to });
             self.save(receiver).await?;
         }
+
         if behind.is_empty() {
             return Ok(Next::Now);
         }

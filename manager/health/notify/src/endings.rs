@@ -1,4 +1,4 @@
-//! What a message says when a finding has ended. Pure.
+//! The sentences that announce the end of a finding. This module does no I/O.
 //!
 //! A title is in the present tense, so after "Resolved" it would read like its opposite. Each
 //! sentence here must also be true if the object was removed, and for each title of its kind.

@@ -1,4 +1,5 @@
-//! What has ended or become milder since a receiver's last message. Pure.
+//! Finds the findings that have ended or become milder since a receiver's last message. This module
+//! does no I/O.
 
 use std::time::Duration;
 
@@ -38,10 +39,10 @@ pub fn is_due(receiver: &Receiver, history: &History) -> bool {
 /// The reported findings, divided by what the last check says about them.
 #[derive(Default)]
 pub struct Ends {
-    /// What has ended or become milder.
+    /// The findings that have ended or become milder.
     pub ended: Vec<Item>,
     pub unchanged: Vec<Item>,
-    /// What is left of the findings that have become milder.
+    /// The remaining parts of the findings that have become milder.
     pub remainders: Vec<Item>,
 }
 
@@ -70,7 +71,7 @@ pub fn ends(open: &[Item], history: &History, now: i64, name_of: &dyn Fn(&str) -
     ends
 }
 
-/// What has ended of a finding that is still there, and what is left of it.
+/// Splits a finding that has become milder into the part that has ended and the part that remains.
 fn improvement(
     item: &Item,
     key: &Key,
@@ -127,7 +128,7 @@ fn with_end(mut item: Item, ended: &[Key], history: &History, now: i64) -> Item 
     item
 }
 
-/// What is still wrong with an object that is no longer down.
+/// Describes a remaining problem of an object that is no longer down, if it has one.
 fn other_problem(ended: &Item, history: &History) -> Option<String> {
     // Failed tasks are counted for five minutes, so that finding says nothing about the present.
     let is_current = |item: &&Item| item.happened_at == 0 && kind(item) != Id::ServiceFailures;

@@ -80,7 +80,8 @@ pub fn request(receiver: &Receiver, message: &Notification, now: i64) -> Request
     Request::new(url, headers, Some(body.to_string()))
 }
 
-/// It is the same in each attempt, so that a mailbox can drop a copy.
+/// Returns the ID of a message. The ID is the same in each attempt to send it, so that a mailbox
+/// can drop duplicates.
 fn message_id(receiver: &Receiver, message: &Notification) -> String {
     let mut hasher = DefaultHasher::new();
     (&receiver.name, receiver.created_at).hash(&mut hasher);

@@ -77,7 +77,8 @@ impl Transport for Network {
             .timeout(timeout)
             .user_agent("skep");
         if url.starts_with("http:") {
-            // It is in the local network, and the machine may have no CAs.
+            // A plain HTTP receiver is in the local network, and the machine may have no CA
+            // certificates.
             builder = builder.no_proxy().tls_certs_only([]);
         }
         // This reads the CAs of the machine.

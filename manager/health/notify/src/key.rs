@@ -1,4 +1,5 @@
-//! What identifies a finding across checks, and how far it reaches. Pure.
+//! The keys that identify a finding across checks, and the aspects that describe its extent. This
+//! module does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -58,9 +59,9 @@ pub fn topic(item: &Item) -> Topic {
 pub enum Aspect {
     Exists,
     IsProblem,
-    /// It has at least this level.
+    /// The finding has at least this level.
     Level(u32),
-    /// It affects this part of its object.
+    /// The finding affects this part of its object.
     Part(String),
 }
 

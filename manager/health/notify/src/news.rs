@@ -1,4 +1,5 @@
-//! What has begun or become worse since a receiver's last message. Pure.
+//! Finds the findings that have begun or become worse since a receiver's last message. This module
+//! does no I/O.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,7 +37,8 @@ pub fn cannot_wait(item: &Item) -> bool {
     item.is_problem && kind(item) == Id::DiskSpace || is_past_outage(item)
 }
 
-/// What two checks in a row have found, and the receiver does not know.
+/// Returns the findings that two consecutive checks have seen and that were not yet reported to the
+/// receiver.
 pub fn news(receiver: &Receiver, history: &History, now: i64) -> Vec<News> {
     let entries = |item: &Item| {
         let began_at = item.began_at;

@@ -23,7 +23,8 @@ fn is_of_receiver(event: &Event) -> bool {
     change.object().is_some_and(|resource| resource.kind == Receiver::KIND)
 }
 
-/// What all versions of one receiver have in common. A name may be removed and added again.
+/// Identifies a receiver across all versions of its record. The name alone is not enough, because a
+/// receiver may be removed and added again.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Id {
     pub name: String,

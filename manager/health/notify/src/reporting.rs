@@ -38,7 +38,7 @@ pub trait Checker: Send + Sync {
     fn last_log_line(&self, task_id: &str) -> impl Future<Output = Option<String>> + Send;
 }
 
-/// What the leader remembers about a receiver.
+/// The state that the leader keeps in memory for one receiver.
 struct Progress {
     attempts: Attempts,
     /// The check of its last message, or the one before its first check.
@@ -67,7 +67,7 @@ pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
         let now = Instant::now();
         let has_jumped = notifier.clock.doubted_for().is_some_and(|time| time < JUMP_DELAY);
         if !has_jumped && let Some(mut check) = checker.check(history.is_changing()).await {
-            // Of the findings with one key, the first is reported.
+            // If several findings have the same key, only the first is reported.
             check.items.sort_by_key(rank);
             history.add(check, now);
             let mut log_lines = BTreeMap::new();

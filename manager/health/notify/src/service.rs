@@ -146,6 +146,7 @@ fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
             return Err(Status::invalid_argument(why));
         }
     }
+
     if url.len() > URL_BYTES_MAX {
         return Err(Status::invalid_argument(format!("the URL has over {URL_BYTES_MAX} bytes")));
     }
@@ -156,12 +157,15 @@ fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
              as %2F %3F %23",
         )
     })?;
+
     if asked != Format::Unspecified && (asked == Format::Email) != is_mail(&url) {
         return Err(Status::invalid_argument("only the type email goes with smtp:// and smtps://"));
     }
     if is_mail(&url) {
         Mailer::new(&url).map_err(|error| Status::invalid_argument(error.to_string()))?;
     }
+
+    // Unless the request names a format, it is inferred from the URL.
     let format = match url.host_str().unwrap_or_default() {
         _ if is_mail(&url) => Format::Email,
         _ if asked != Format::Unspecified => asked,
@@ -171,6 +175,7 @@ fn validated(request: AddReceiverRequest) -> Result<Receiver, Status> {
         host if host.starts_with("ntfy.") => Format::Ntfy,
         _ => Format::Json,
     };
+
     Ok(Receiver {
         name,
         url: url.into(),

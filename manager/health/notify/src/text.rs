@@ -68,7 +68,8 @@ pub fn headline(message: &Notification, now: i64) -> String {
     cut(&inert(&headline), HEADLINE_BYTES_MAX)
 }
 
-/// What has begun, and what has ended. The list of further names has at most `names_bytes_max`.
+/// Returns the text of a message, which lists the findings that have begun and ended. The list of
+/// further affected objects is at most `names_bytes_max` bytes long.
 pub fn text(message: &Notification, now: i64, names_bytes_max: usize) -> String {
     if message.began.is_empty() && message.ended.is_empty() {
         return "This is a test. Problems of the swarm are reported here.".to_owned();
@@ -99,12 +100,15 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
     let is_named_only = |item: &Item| has_machine && !item.is_problem && !item.subject.is_empty();
     let shown = groups.iter().filter(|group| !is_named_only(group[0])).count();
     let (mut lines, mut others, mut bytes) = (Vec::new(), Vec::new(), 0);
+
+    // The evidence comes last in the text, but gets its share of the size limit first.
     let mut evidence = evidence_lines(message);
     evidence.retain(|line| {
         let fits = bytes + line.len() < EVIDENCE_BYTES_MAX;
         bytes += if fits { line.len() + 1 } else { 0 };
         fits
     });
+
     for group in &groups {
         let label = match group[0] {
             item if item.kind == IMAGE_UPDATED => "Done",
@@ -130,6 +134,7 @@ fn began_lines(message: &Notification, names_bytes_max: usize) -> Vec<String> {
             }
         }
     }
+
     lines.extend(evidence);
     if !others.is_empty() || message.began.len() < message.began_count as usize {
         let subjects = others.iter().map(|item| &item.subject).chain(&message.unlisted_subjects);
@@ -193,7 +198,8 @@ fn ended_line(item: &Item) -> String {
     }
 }
 
-/// What is still wrong with the objects of the ended items, unless the message has it as news.
+/// Returns a remaining problem of the objects whose findings have ended, unless the message already
+/// reports that problem as new.
 fn remains(message: &Notification) -> Option<&String> {
     let is_news = |text: &String| message.began.iter().any(|item| item.what == *text);
     message.ended.iter().map(|item| &item.remains).find(|text| !text.is_empty() && !is_news(text))

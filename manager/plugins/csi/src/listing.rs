@@ -82,7 +82,7 @@ fn status(volume: &Volume) -> &'static str {
     }
 }
 
-/// What holds the volume up.
+/// Returns the problem that blocks a cluster volume, if there is one.
 pub fn problem(tables: &Tables, volume: &Volume) -> Option<String> {
     match records::get(tables, &volume.id) {
         Err(error) => Some(error.to_string()),

@@ -1,4 +1,4 @@
-//! What a drain or the removal of a node does to its cluster volumes.
+//! Describes how draining or removing a node affects its cluster volumes.
 
 use skep_objects::{
     cluster_volumes::{is_single_node, name, sharing, status_on, users_on},

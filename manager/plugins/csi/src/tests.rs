@@ -341,6 +341,7 @@ async fn a_node_is_drained_only_if_another_one_can_have_the_volume() {
                 .change::<Node>("n2", |node| node.description.as_mut().unwrap().csi_info.clear())
                 .await;
         }
+
         swarm.create(new_volume("data")).await;
         let spec = ServiceSpec {
             annotations: Some(Annotations { name: "db".into(), ..Default::default() }),
@@ -355,6 +356,7 @@ async fn a_node_is_drained_only_if_another_one_can_have_the_volume() {
                 task.status.as_mut().unwrap().set_state(TaskState::Running)
             })
             .await;
+
         let drain = |node: &mut Node| {
             *node = paused(node.clone());
             labels_mut(node).insert(DRAIN_LABEL.into(), String::new());

@@ -31,7 +31,7 @@ const PROOF_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time a call no longer counts towards the limit, so hung calls block no others.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What all workers share.
+/// The state that all workers share.
 pub struct Context {
     pub store: Store,
     pub group: Arc<dyn RaftGroup>,

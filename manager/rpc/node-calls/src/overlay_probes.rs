@@ -140,6 +140,7 @@ mod tests {
                 ..Default::default()
             };
             store.update(|tx| tx.create(network.clone())).await.unwrap();
+
             for number in 0..=ready {
                 let state = if number == 0 { State::Down } else { State::Ready };
                 let node = Node {
@@ -154,6 +155,7 @@ mod tests {
                 };
                 store.update(|tx| tx.create(node)).await.unwrap();
             }
+
             let plans = plans(&store.view(), |_| true);
             let probes: Vec<_> = plans.values().flat_map(|plan| &plan.networks).collect();
             let targets: Vec<_> = probes.iter().flat_map(|probes| &probes.targets).collect();

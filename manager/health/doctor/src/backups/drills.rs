@@ -20,6 +20,7 @@ pub fn result(tables: &Tables, status: &BackupStatus, now: i64) -> Option<Findin
     };
     let cause = status.error.trim_end_matches('.');
     let again = Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "drill", name]);
+
     let finding = match status.verdict() {
         Verdict::Failed if status.failure() == BackupFailure::Unusable => {
             let title = title!("the service does not work on its backup");
@@ -51,5 +52,6 @@ pub fn result(tables: &Tables, status: &BackupStatus, now: i64) -> Option<Findin
             )
         }
     };
+
     Some(finding.objects(service(tables, name).map(objects::service)))
 }

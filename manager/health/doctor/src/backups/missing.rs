@@ -63,7 +63,8 @@ fn beside_dump(tables: &Tables, all: &[&LocalData]) -> Option<Finding> {
     Some(with_objects(tables, finding, all))
 }
 
-/// It is only a note in a swarm that does not use a repository.
+/// Returns a finding for the volumes that have data but get no backups. The finding is only a note
+/// in a swarm that does not use a backup repository.
 fn never_saved(tables: &Tables, all: &[&LocalData]) -> Option<Finding> {
     let what = format!("these {} have data, but get no backups: {}", noun(all), names(all)?);
     let title = title!("volumes get no backups");

@@ -1,4 +1,4 @@
-//! What backups add to the findings about lost data.
+//! Adds information about backups to the findings about lost data.
 
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, title};
 use skep_proto::skep::{BackupRun, LocalVolume, VolumePin, backup, backup_run::Kind};

@@ -244,6 +244,7 @@ async fn volumes_with_data_are_named_unless_a_label_has_decided() {
     ] {
         let (swarm, listed) = (Swarm::new().await, [volume]);
         swarm.create("db", label).await;
+
         let severity = || {
             missing::without_backup(&swarm.store.view(), &Reports::default().samples(), &listed)
                 .pop()
@@ -325,6 +326,7 @@ async fn tasks_that_a_backup_has_stopped_are_reported_only_after_the_allowed_tim
             ..Default::default()
         };
         swarm.store.update(|tx| tx.create(task)).await.unwrap();
+
         swarm.save(VolumePin { lock: Some(VolumeLock::default()), ..pin() }).await;
         let operation = VolumeOperation {
             number: 1,
@@ -338,6 +340,7 @@ async fn tasks_that_a_backup_has_stopped_are_reported_only_after_the_allowed_tim
             ..Default::default()
         };
         swarm.save(operation).await;
+
         let found = [swarm.check(crate::services::replicas), swarm.check(crate::volumes::volumes)];
         let expected = if is_reported {
             ["service-replicas Problem", "volume-operation Warning"]

@@ -209,12 +209,14 @@ impl<'f> FailedChanges<'f> {
                 && !is_on_lost_node(self.tables, task)
                 && run_time(task, self.facts.now) >= STEADY_RUN_MIN
         }));
+
         let name = names::service(service);
         let sites = Vec::from_iter(health.sites.iter().map(|site| &site.name));
         let subject = match &sites[..] {
             [] => format!("Service {name}"),
             _ => format!("The site at {}", shortened(&sites)),
         };
+
         if steady.is_empty() {
             let crashes =
                 tasks().any(|task| has_crashed(task) && task.spec_version == service.spec_version);
@@ -225,9 +227,11 @@ impl<'f> FailedChanges<'f> {
                 (State::Unknown, format!("Service {name} is still starting."))
             });
         }
+
         if let Some(site) = health.sites.iter().find(|site| site.level() == Level::Problem) {
             return Some((State::Fails, format!("The site at {} {}.", site.name, site.summary)));
         }
+
         let count = format!("{} of {} tasks", steady.len(), health.desired_tasks);
         let is_old = steady.iter().any(|task| created_at(task).0 < began_at);
         let is_checked = health.sites.iter().all(|site| site.level() == Level::Running);

@@ -1,4 +1,5 @@
-//! What receivers hear of reboots and image updates: their results, and not their side effects.
+//! Notifications about reboots and image updates. Receivers are told the results of this
+//! maintenance, but not its side effects.
 
 use std::collections::BTreeSet;
 

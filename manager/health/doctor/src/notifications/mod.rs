@@ -1,4 +1,4 @@
-//! What receivers of notifications hear of: the findings, and changes that have failed.
+//! Collects the items for notifications: the doctor's findings, and changes that have failed.
 
 mod failed_changes;
 mod maintenance;

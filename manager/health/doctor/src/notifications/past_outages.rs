@@ -1,4 +1,5 @@
-//! What was down while the swarm had no leader, and which outages nobody has planned.
+//! Finds the outages that happened while the swarm had no leader, and tells unplanned outages from
+//! planned ones.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! What the probes through overlay networks have found.
+//! Findings based on the probes that nodes send through overlay networks.
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -30,6 +30,7 @@ async fn each_way_of_getting_worse_is_one_more_message() {
     let disk = |level| Item { level, ..problem("node-disk", &["n1"]) };
     let update = |version| with_parts(problem("service-update", &["web"]), &[version]);
     let manager = || problem("manager-unreachable", &["n1"]);
+
     for (small, large) in [
         (vec![names(&["a"])], vec![names(&["a", "b"])]),
         (vec![names(&["a"])], vec![down("site-down", "web")]),
@@ -48,6 +49,8 @@ async fn each_way_of_getting_worse_is_one_more_message() {
         world.show(&small, 3600).await;
         world.show(&large, 310).await;
         assert_eq!(world.counts(), [(1, 0), (1, 0)], "{large:?}");
+
+        // A new leader does not repeat the messages.
         world.elect();
         world.show(&large, 3600).await;
         assert_eq!(world.counts().len(), 2, "{large:?}");

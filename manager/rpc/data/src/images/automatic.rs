@@ -28,12 +28,12 @@ const BACKOFF: Policy = Policy::doubling(Duration::from_secs(15), REPEAT_INTERVA
 /// Nodes that are cleaned at a time.
 const NODES_MAX: usize = 64;
 
-/// What all workers share.
+/// The state that all workers share.
 struct Context {
     cleaner: Cleaner,
     /// By the ID of the node.
     full_nodes: watch::Sender<BTreeMap<String, FullNode>>,
-    /// It is fair, so nodes that stay full keep no others waiting.
+    /// The semaphore is fair, so nodes whose disks stay full do not starve the others.
     permits: Semaphore,
 }
 

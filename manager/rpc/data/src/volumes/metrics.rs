@@ -55,6 +55,7 @@ fn register_repository(registry: &mut Registry, tables: &Tables, now: i64) {
         registry.register(name, help, family.clone());
         family
     });
+
     let mut statuses = backups::statuses(tables);
     judge(&mut statuses, now);
     statuses.retain(|status| !status.schedule.is_empty() || status.kind() == Kind::Drill);
@@ -63,6 +64,7 @@ fn register_repository(registry: &mut Registry, tables: &Tables, now: i64) {
         let is_drill = status.kind() == Kind::Drill;
         let volume = if is_drill { &status.service_name } else { &status.volume }.clone();
         let labels = ByStatus { kind, volume, slot: status.slot };
+
         let is_ok = matches!(status.verdict(), Verdict::Ok | Verdict::Scheduled);
         ok.get_or_create(&labels).set(is_ok.into());
         if is_drill && status.last.is_some() {

@@ -1,5 +1,5 @@
-//! What a drain or the removal of nodes does to data that is not in named local volumes. The list
-//! of volumes shows the others.
+//! Describes how draining or removing nodes affects data outside of named local volumes. Named
+//! local volumes are covered by the list of volumes.
 
 use skep_objects::{
     containers::{service, tasks_of},

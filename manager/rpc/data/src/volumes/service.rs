@@ -88,7 +88,8 @@ fn owned_by(stack: &str) -> impl Fn(&Tables, &str) -> bool + Sync + use<> {
 async fn contents(
     mut parts: Streaming<MergeFilesRequest>,
 ) -> Result<BTreeMap<String, Vec<u8>>, Status> {
-    /// What a path takes besides its text, so that many empty files count too.
+    /// The size that is counted for each path in addition to its text, so that many empty files
+    /// also reach the limit.
     const ENTRY_BYTES: usize = 64;
     let mut contents = BTreeMap::<String, Vec<u8>>::new();
     let mut bytes = 0;

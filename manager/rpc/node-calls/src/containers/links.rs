@@ -222,7 +222,7 @@ impl Drop for Linked {
             links.remove(&self.node_id);
             self.links.0.reports.remove(&self.node_id);
         }
-        // It fails without a subscriber, as on a follower.
+        // Sending fails if there is no subscriber, as on a follower.
         let _ = self.links.0.ended.send(self.node_id.clone());
     }
 }

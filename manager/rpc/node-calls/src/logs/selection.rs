@@ -51,6 +51,7 @@ impl Selection {
                 "log selector names {count} services, nodes and tasks: ask for {SELECTOR_IDS_MAX} at most"
             )));
         }
+
         let invalid = |error: skep_proto::ids::InvalidId| {
             Status::invalid_argument(format!("log selector: {error}"))
         };
@@ -121,6 +122,7 @@ impl Selection {
                 "invalid NodeID: expected={caller};received={claimed:.64}"
             ))
         })?;
+
         let meant = match tables.get_text::<Task>(&context.task_id) {
             Some(task)
                 if task.node_id != caller.as_str() || task.service_id != context.service_id =>
@@ -133,6 +135,7 @@ impl Selection {
             Some(task) => self.includes(task),
             None => self.includes_claim(context),
         };
+
         if meant {
             Ok(())
         } else {

@@ -63,7 +63,8 @@ pub struct Sources {
 pub enum Announcement {
     /// The node has not received the subscription before.
     First,
-    /// It may have heard of it before, and take a second telling for a mistake.
+    /// The node may have received the subscription before, and may treat a repeated announcement as
+    /// an error.
     Again,
 }
 
@@ -328,7 +329,7 @@ mod tests {
         assert_eq!(announced(&mut sources), ["node a disconnected unexpectedly"]);
         sources.listening(&node("a"), NOW);
         assert_eq!(announced(&mut sources), ["node a is back"]);
-        // It has said all, and will not say what comes.
+        // The node has sent all its existing lines, but new ones will be missing.
         sources.done(&node("a"));
         sources.lost(&node("a"), "is not available");
         assert_eq!(announced(&mut sources), ["node a is not available"]);

@@ -202,11 +202,11 @@ async fn what_is_missing_is_said_and_nobody_is_waited_for_without_end() {
     let missing = format!("{INCOMPLETE}node c is not available, task tw has not been scheduled");
     assert_eq!(line(&mut client).await, missing);
 
-    // It is up, but never comes.
+    // The node is up, but never listens for subscriptions.
     let mut client = running.subscribe(&["sa"], false).await;
     assert_eq!(line(&mut client).await, format!("{INCOMPLETE}node a is not available"));
 
-    // It comes a little later than the client.
+    // The node starts listening shortly after the client subscribes.
     let mut client = running.subscribe(&["sa"], false).await;
     sleep(Duration::from_secs(1)).await;
     let mut a = running.listen("a").await;
@@ -214,11 +214,11 @@ async fn what_is_missing_is_said_and_nobody_is_waited_for_without_end() {
     running.publish("a").close(&id).await.unwrap();
     assert_eq!(line(&mut client).await, "the end");
 
-    // It is told, and says nothing.
+    // The node receives the subscription, but publishes nothing.
     let mut client = running.subscribe(&["sa"], false).await;
     assert_eq!(line(&mut client).await, format!("{INCOMPLETE}node a did not answer in time"));
 
-    // It goes away in the middle.
+    // The node disconnects in the middle of publishing.
     let mut client = running.subscribe(&["sa"], false).await;
     let id = loop {
         let message = announced(&mut a).await;
@@ -327,7 +327,7 @@ async fn who_follows_is_told_when_a_node_is_down_and_hears_the_others() {
     let (from_a, from_b) = (running.publish("a"), running.publish("b"));
     from_a.say(&id, "a", "ta", "one").await;
     assert_eq!(line(&mut client).await, "one");
-    // It is cut off: its connection says nothing, and its heartbeat is missed.
+    // The node is cut off: its connection is silent, and it misses its heartbeat.
     let node = "a".parse().unwrap();
     let down = running.store.update(|tx| {
         tx.modify::<Node>(&node, |node| {

@@ -31,7 +31,7 @@ impl Stats for StatsService {
     ) -> Result<Response<GetUsageResponse>, Status> {
         let samples = self.reports.current_samples().await;
         let (request, view) = (request.into_inner(), self.store.view());
-        // It may read every task.
+        // This may read every task, so it runs on a blocking thread.
         let adding = skep_host::spawn_blocking(move || {
             let mut services: Vec<&Service> = request
                 .service_ids
@@ -79,7 +79,8 @@ fn service<'t>(tables: &'t Tables, given: &str) -> Result<&'t Service, Status> {
         .ok_or_else(|| Status::not_found(format!("service {given} not found")))
 }
 
-/// Of a pair, the engine's node. Of several with one host name, one that is not lost.
+/// Finds a node by ID or host name. For a pair, returns the engine's node. If several nodes have
+/// the host name, prefers one that is not lost.
 fn node<'t>(tables: &'t Tables, given: &str) -> Result<&'t Node, Status> {
     let by_name = || {
         let named = tables.find::<Node>(By::Name(given.to_owned()));

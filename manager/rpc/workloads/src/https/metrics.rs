@@ -32,6 +32,7 @@ pub fn register(registry: &mut Registry, tables: &Tables, now: i64) {
         registry.register(name, help, family.clone());
         family
     });
+
     for summary in listing::list(tables, &Default::default(), now) {
         let is_failing = match summary.status() {
             Status::Unused => continue,

@@ -55,6 +55,7 @@ impl Certificates for CertificatesService {
         } else {
             self.https.delivery_problems()
         };
+
         let now = self.https.now();
         let probed = request.checks_ports.then(|| request.clone());
         let listed = self.queries.run(move |view| {
@@ -67,6 +68,7 @@ impl Certificates for CertificatesService {
             })
         });
         let mut reply = listed.await?.into_inner();
+
         if let Some(request) = probed {
             let names = self.https.check_ports(&mut reply.certificates);
             let ((), paths) = tokio::join!(names, self.https.check_path_ports(&request));

@@ -91,6 +91,7 @@ impl Moves for MovesService {
     ) -> Result<Response<RebalanceResponse>, Status> {
         let RebalanceRequest { service_ids, dry_run, leave_data_behind } = request.into_inner();
         at_most(service_ids.len())?;
+
         let now = self.clock.now();
         let planned = self.queries.run(move |view| {
             let stays = |id: &ServiceId| {
@@ -101,6 +102,7 @@ impl Moves for MovesService {
             };
             let (staying, services): (Vec<_>, Vec<_>) =
                 services(&view, &service_ids)?.into_iter().partition(stays);
+
             let moves = rebalance(&view, &services, now);
             let response = RebalanceResponse {
                 moves: moves.iter().take(MOVES_LISTED_MAX).map(|m| told(&view, m)).collect(),
@@ -110,6 +112,7 @@ impl Moves for MovesService {
             Ok((moves, response))
         });
         let (moves, response) = planned.await?.into_inner();
+
         if !dry_run {
             let write = |tx: &mut Tx, planned: &_| mark(tx, planned).map_err(ControlError::from);
             for result in self.store.batch_of_any_size(&moves, write).await {

@@ -128,6 +128,7 @@ fn told(view: &View, ids: &[&str]) -> String {
         network_ids: ids.iter().map(|id| (*id).into()).collect(),
         holders: true,
     };
+
     let mut text = String::new();
     for network in usage(view, &request).networks {
         text += &format!(
@@ -260,6 +261,7 @@ async fn a_network_without_addresses_says_why() {
         vec![],
     )
     .await;
+
     assert_eq!(
         told(&view, &[]),
         "\
@@ -298,6 +300,7 @@ async fn who_gets_no_address_is_told_what_would_help() {
         vec![],
     )
     .await;
+
     let full = |name: &str, subnets: &str| {
         format!(
             "all addresses of {subnets} are in use: stop something on network {name}, or move the service to a larger network \
@@ -307,6 +310,7 @@ async fn who_gets_no_address_is_told_what_would_help() {
     };
     let roomy =
         "network ROOMY has 253 free addresses (`skep network inspect --pretty ROOMY`)".to_owned();
+
     for (networks, expected) in [
         (&[][..], vec![]),
         (&["host"], vec![]),

@@ -20,6 +20,7 @@ pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResp
     };
     networks.sort_by_cached_key(|network| (name(network), network.id.clone()));
     networks.dedup_by(|one, other| one.id == other.id);
+
     let mut uses = gather(tables, &networks);
     let mut allocations = AllocationView::of(tables);
     let mut room = if request.holders { HOLDERS_TOLD_MAX } else { 0 };
@@ -30,6 +31,7 @@ pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResp
         let holders = held.iter().take(room).map(|(address, who)| told(tables, *address, *who));
         let holders: Vec<_> = holders.collect();
         room -= holders.len();
+
         let (subnets, waits) = state(&mut allocations, network);
         NetworkUsage {
             network_id: network.id.clone(),

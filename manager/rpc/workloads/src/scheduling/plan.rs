@@ -157,8 +157,12 @@ fn place(
             state.put_task(*id, task, now);
         }
     };
+
     steps.iter().filter(|step| step.change == SlotChange::Create).for_each(|step| put(state, step));
     settle(state, &mut placed, now);
+
+    // Simulate the rolling update in batches. Large services get larger batches, which limits the
+    // number of scheduling passes.
     let replaced: Vec<&Step> =
         steps.iter().filter(|step| step.change == SlotChange::Replace).collect();
     let at_once = match update_config(service).map_or(1, |update| update.parallelism) {

@@ -52,18 +52,21 @@ pub fn warnings(tables: &Tables, data: &DataWarnings<'_>, spec: &ServiceSpec) ->
 pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let name = names::service(service);
     let mut notes = of_spec(tables, service, now);
+
     match CanaryUpdate::of(tables, service) {
         Ok(Some(_)) if step_message(service).is_none() => notes.push(format!("'skep service abort {name}' goes back")),
         Ok(Some(_)) => notes.push(format!("'skep service promote {name}' continues the update, and 'skep service abort {name}' goes back")),
         Ok(None) => {}
         Err(error) => notes.push(format!("the update is held, because {error}")),
     }
+
     if let Some(last) = skep_records::revision::numbers(tables, &service.id).last() {
         notes.push(format!(
             "this is revision {}; see 'skep service history {name}'",
             last.saturating_add(1)
         ));
     }
+
     if let Ok(record) = skep_records::autoscaling::get(tables, &service.id)
         && let Some(last) = record.decisions.last()
     {
@@ -77,6 +80,7 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
         autoscale_hold(tables, service)
             .map(|why| format!("the autoscaler does not change the replicas, because {why}")),
     );
+
     match job_schedule::get(tables, &service.id).map(|mut record| record.runs.pop()) {
         Ok(Some(run)) => {
             notes.push(format!("{}; see 'skep service runs {name}'", describe_run(&run)))
@@ -107,6 +111,7 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let mut notes = warnings(tables, &DataWarnings::new(tables, [spec]), spec);
     notes.extend(skep_volumes::listing::notes(tables, service));
     notes.extend(skep_csi::listing::notes(tables, service));
+
     if is_sticky(tables, service) {
         let records = sticky_slots::list(tables, names::service(service));
         let kept = records.iter().flatten().filter(|record| !record.node_id.is_empty());
@@ -120,6 +125,7 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
             Ok(_) => format!("it is sticky: slot {}", shortened(&slots)),
         });
     }
+
     let settings = ServiceSettings::of(spec);
     if let Ok(Some(delay)) = settings.leaving_time() {
         notes.push(format!(
@@ -185,8 +191,8 @@ fn node_name(record: &StickySlot) -> &str {
 pub const NODE_IS_DOWN_HINT: &str =
     "it starts when its node is back; `skep doctor` says why that is down";
 
-/// What the operator can do about a task that waits for the node with its data; `None` for any
-/// other task.
+/// Returns hints for the operator about a task that waits for the node with its data. Returns
+/// `None` for any other task.
 pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     // The old task still runs on that node, so the new spec is the obstacle.
     if skep_objects::successor::predecessor(task).is_some()
@@ -238,7 +244,7 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     Some(hints)
 }
 
-/// What the operator can do about a slot that waits for its node.
+/// Returns hints for the operator about a sticky slot that waits for its node.
 fn release_hints(tables: &Tables, record: &StickySlot) -> Vec<String> {
     let release = format!("skep service release {}.{}", record.service_name, record.slot);
     let mut namesakes = tables.find::<Node>(By::Name(record.hostname.clone()));

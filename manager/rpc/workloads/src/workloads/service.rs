@@ -171,6 +171,7 @@ impl Workloads for WorkloadsService {
                     "revision {number} {why}; see 'skep service history {name}'"
                 ))
             };
+
             let revision = revisions::list(tx, &current, tx.now())?
                 .into_iter()
                 .find(|revision| revision.number == number);
@@ -178,6 +179,7 @@ impl Workloads for WorkloadsService {
             if revision.replaced_at.is_none() {
                 return Err(refused("is the current one"));
             }
+
             let mut spec = revision.spec.ok_or_else(|| refused("was too large to keep"))?;
             revisions::keep_credentials(&mut spec, &current.spec.clone().unwrap_or_default());
             let revert =

@@ -44,6 +44,7 @@ pub fn explain(tables: &Tables, subject: &Subject, now: SystemTime) -> ExplainRe
     let total = tasks.len() as u64;
     tasks.sort_by_key(|task| (urgency(task), task.slot, task.id.clone()));
     tasks.truncate(TASKS_LISTED_MAX);
+
     let mut explained = Explained {
         tables,
         now,
@@ -54,12 +55,14 @@ pub fn explain(tables: &Tables, subject: &Subject, now: SystemTime) -> ExplainRe
         moves: MoveReport::new(tables, now.into()),
     };
     let tasks = tasks.into_iter().map(|task| explained.task(task)).collect();
+
     let mut notes =
         service.map(|service| subject::notes(tables, &as_job(service))).unwrap_or_default();
     notes.extend(service.and_then(|service| reach(&explained.state, service)));
     notes.extend(
         service.into_iter().flat_map(|service| workloads::notes::of_service(tables, service, now)),
     );
+
     ExplainResponse {
         service_id: service.map(|s| s.id.clone()).unwrap_or_default(),
         service_name: service.map(|s| names::service(s).to_owned()).unwrap_or_default(),
@@ -103,6 +106,8 @@ impl Explained<'_> {
             Some(at) => (self.waiting(task, at), at),
             None => (self.elsewhere(task), 0),
         };
+
+        // More specific reasons replace or extend the general one.
         if let Some(hints) =
             workloads::notes::data_hints(self.tables, task).filter(|_| !status.err.is_empty())
         {
@@ -127,6 +132,7 @@ impl Explained<'_> {
                 task.service_annotations.as_ref().map_or("", |annotations| &annotations.name);
             reason.hints.push(format!("to undo the update, run `skep service rollback {name}`"));
         }
+
         TaskExplanation {
             task_id: task.id.clone(),
             slot: task.slot,

@@ -13,8 +13,8 @@ use skep_proto::{
 };
 use skep_scheduler::{GroupKey, GroupSpec, SchedulerState, excluded_by_constraints};
 
-/// What excludes nodes from a global service or job. `None` if it runs on all nodes, or is not
-/// global.
+/// Explains why a global service or job does not run on some nodes. Returns `None` if it runs on
+/// all nodes, or is not global.
 pub fn reach(state: &SchedulerState, service: &Service) -> Option<String> {
     let mode = service.spec.as_ref()?.mode.as_ref()?;
     if !matches!(mode, Mode::Global(_) | Mode::GlobalJob(_)) {

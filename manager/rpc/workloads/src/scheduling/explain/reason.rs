@@ -62,6 +62,7 @@ fn of_state(tables: &Tables, task: &Task, now: SystemTime) -> Reason {
     if let Some(reason) = lost_node(tables, task, state) {
         return reason;
     }
+
     let err = task.status.as_ref().map_or("", |status| status.err.as_str());
     match state {
         TaskState::New => match err {
@@ -148,12 +149,14 @@ fn lost_node(tables: &Tables, task: &Task, state: TaskState) -> Option<Reason> {
     if !under_way || !is_wanted(task) {
         return None;
     }
+
     let Some(node) = tables.get_text::<Node>(&task.node_id) else {
         return Some(Reason::of(format!(
             "its node {} was removed; the task will be replaced",
             task.node_id
         )));
     };
+
     let up = node.is_ready();
     let drained =
         node.spec.as_ref().is_some_and(|s| s.availability() == node_spec::Availability::Drain);

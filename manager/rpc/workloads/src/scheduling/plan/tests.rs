@@ -142,6 +142,7 @@ async fn a_plan_says_what_becomes_of_every_task_and_where_new_ones_go() {
         spec.task = skep_scheduler::testing::reserving(task, cpus * CPU, 0, vec![]).spec;
         spec
     };
+
     for (what, id, asked, expected) in [
         (
             "a new service is spread",
@@ -257,6 +258,7 @@ async fn a_service_is_explained_task_by_task() {
         let harness = &harness;
         async move { harness.service.explain(request).await.map(tonic::Response::into_inner) }
     };
+
     let answer = ask(Some(explain_request::Subject::ServiceId("web".into()))).await.unwrap();
     assert_eq!(answer.notes, ["1 of 4 replicas are running", "1 tasks are not created yet"]);
     let told: Vec<_> = answer.tasks.iter().map(|t| format!("{}: {}", t.slot, t.reason)).collect();
@@ -271,8 +273,10 @@ async fn a_service_is_explained_task_by_task() {
     );
     assert_eq!(answer.tasks_total, 4);
     assert_eq!((answer.placements.len(), answer.tasks[0].placement), (1, 1));
+
     let one = ask(Some(explain_request::Subject::TaskId("web.2".into()))).await.unwrap();
     assert_eq!((one.service_name.as_str(), one.tasks.len()), ("web", 1));
+
     let missing = ask(Some(explain_request::Subject::TaskId("none".into()))).await.unwrap_err();
     assert_eq!((missing.code(), missing.message()), (Code::NotFound, "task none not found"));
     assert_eq!(ask(None).await.unwrap_err().code(), Code::InvalidArgument);
@@ -326,6 +330,7 @@ fn never_starting() -> Vec<(&'static str, Service, Task)> {
         task.resources =
             Some(ResourceRequirements { reservations: Some(all), ..Default::default() });
     };
+
     let specs = [
         ("a host port", publishing(replicated(1))),
         ("a host port of a global service", publishing(Mode::Global(GlobalService {}))),
@@ -336,6 +341,7 @@ fn never_starting() -> Vec<(&'static str, Service, Task)> {
             with_task(&|task| task.placement.get_or_insert_default().max_replicas = 1),
         ),
     ];
+
     let all = specs.into_iter().map(|(what, mut spec)| {
         let order = UpdateOrder::StartFirst.into();
         spec.update = Some(UpdateConfig { parallelism: 1, order, ..Default::default() });
@@ -472,6 +478,7 @@ async fn a_place_that_stays_empty_says_why() {
         };
         let tasks = (0..failures).map(failed).collect();
         let harness = Harness::of(vec![node("n1")], vec![web.clone()], tasks).await;
+
         let answer = harness.explain("web").await;
         let [last] = &answer.tasks[..] else { panic!("{answer:?}") };
         match expected {

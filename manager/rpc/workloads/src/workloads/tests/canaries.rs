@@ -188,15 +188,18 @@ async fn the_deadline_ends_an_update_that_cannot_be_placed() {
                     reservations
             })
             .await;
+
         pass(590).await;
         assert_eq!(world.running_images("web"), "a a");
         assert!(!world.message("web").contains("no progress"));
+
         pass(17).await;
         assert!(
             world.message("web").contains("no progress for 10m0s: no suitable node"),
             "{}",
             world.message("web")
         );
+
         pass(30).await;
         assert_eq!(world.running_images("web"), "a a");
     }

@@ -25,7 +25,7 @@ async fn each_planned_stop_waits_for_the_delay() {
             _ => world.empty("node1").await,
         }
         pass(88).await;
-        // That is longer than a new task waits for a hung worker.
+        // More time has passed than a new task waits for a hung worker.
         assert_eq!((leaving(&world), world.starts("web")), (1, 2), "{stop}");
         assert!(world.explained("web").contains("it gets no new requests"), "{stop}");
         pass(200).await;

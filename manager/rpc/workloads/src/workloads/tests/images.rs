@@ -104,7 +104,7 @@ async fn a_failing_cleanup_is_recorded_until_it_succeeds_or_is_not_needed() {
     failures::record_in_thread();
     let world = World::new().await;
     let disk = SmallDisk::start(&world);
-    // It is never removed, so the disk stays too full.
+    // This image is never removed, so the disk stays too full.
     disk.pull("foreign:1");
     world.set_cluster_label(image_cleanup::LABEL, "1%").await;
     for is_repaired in [true, false] {

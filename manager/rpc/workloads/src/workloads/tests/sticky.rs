@@ -87,7 +87,7 @@ async fn turning_it_on_restarts_nothing_and_a_rollback_does_not_turn_it_off() {
             .with_task(|task| container(task).unwrap().mounts.push(volume)),
     )
     .await;
-    // It is now like a service from a takeover.
+    // Without its labels, the service is like one from a takeover.
     world.change("db", |spec| spec.annotations.as_mut().unwrap().labels.clear()).await;
     assert!(world.explained("db").contains("set the label skep.sticky=true"));
     world.set_cluster_label("skep.sticky-default", "true").await;

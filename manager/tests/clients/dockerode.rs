@@ -14,12 +14,14 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/dockero
 async fn dockerode_makes_its_calls() {
     let Some(machine) = Machine::start(&["node", "npm"]).await else { return };
     let Some(package) = block_in_place(|| node_package(PACKAGE)) else { return };
+
     let mut node = Command::new("node");
     node.arg(SCRIPT)
         .arg(machine.socket())
         .arg(machine.engine().addr().to_string())
         .env("NODE_PATH", package.join("node_modules"));
     let printed = block_in_place(|| run(&mut node)).unwrap();
+
     let calls: Vec<&str> = printed.lines().collect();
     assert_eq!(
         calls,

@@ -69,7 +69,7 @@ async fn the_engine_follows_its_manager() {
     // An engine does not remove a container that it creates while it leaves.
     machine.wait_for(&["ps", "--quiet", "--filter", "name=app"], |ids| !ids.is_empty()).await;
 
-    // It leaves with the manager, and may come back at once.
+    // The engine leaves together with the manager, and can start a new swarm immediately.
     machine.docker(&["swarm", "leave", "--force"]).unwrap();
     assert_eq!(engine(&machine, &["info", "--format", STATE]), "inactive");
     assert_eq!(machine.docker(&["ps", "--all", "--quiet", "--filter", "name=app"]).unwrap(), "");

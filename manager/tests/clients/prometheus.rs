@@ -46,7 +46,7 @@ async fn prometheus_finds_nodes_services_and_tasks() {
         .arg(format!("--web.listen-address=0.0.0.0:{PORT}"))
         .stdout(Stdio::null())
         .stderr(Stdio::null());
-    // It ends with the namespace of the engine at the latest.
+    // At the latest, the process ends together with the engine's namespace.
     let mut prometheus = prometheus.spawn().unwrap();
 
     let url = format!("http://{}:{PORT}/api/v1/targets", machine.engine().addr());
@@ -74,7 +74,7 @@ async fn prometheus_finds_nodes_services_and_tasks() {
     found.unwrap();
 }
 
-/// What tells a target from others, by its role.
+/// Describes a target by the labels that distinguish it from other targets of its role.
 fn described(target: &Value) -> String {
     let labels = &target["discoveredLabels"];
     let label = |name: &str| labels[format!("__meta_dockerswarm_{name}")].as_str().unwrap_or("?");

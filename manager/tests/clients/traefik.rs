@@ -5,7 +5,7 @@ use tokio::task::block_in_place;
 
 use crate::clients::{install, machine::Machine};
 
-/// What the service answers.
+/// The page that the service responds with.
 const PAGE: &str = "answered by a task";
 /// Where Traefik has the socket of Docker's API.
 const SOCKET: &str = "/run/docker.sock";

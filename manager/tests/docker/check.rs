@@ -17,7 +17,7 @@ use crate::docker::{
 
 /// The findings by ID.
 fn check(engine: &DockerHost) -> (Option<i32>, BTreeMap<String, Value>) {
-    // It must check the ports of the engine's machine.
+    // The command runs in the engine's network, because it must check the ports of that machine.
     let mut command = engine.network().command(command::program());
     command
         .args(["takeover", "check", "--format", "json", "--state-dir", "/", "--swarm-socket"])

@@ -32,7 +32,7 @@ async fn an_engine_joins_through_a_follower_and_leaves() {
     assert_eq!(node.spec.unwrap().availability(), node_spec::Availability::Active);
     assert!(node.manager_status.is_none());
 
-    // It trusts the root from the token, byte for byte.
+    // The engine trusts the root certificate that the token names, byte for byte.
     let token: JoinToken = keys(follower).await.worker_join_token.parse().unwrap();
     let root = fs::read(CertificateFolder::below(&engine.swarm_dir()).root()).unwrap();
     assert!(RootDigest::of(&root) == token.root(), "the digest of the engine's root differs");
@@ -75,7 +75,7 @@ async fn an_engine_joins_through_a_follower_and_leaves() {
     follower.control_client().remove_node(remove(false)).await.unwrap();
     assert_eq!(leader.nodes().await.unwrap().len(), MANAGERS);
 
-    // It can join again as a new node.
+    // The engine can join again as a new node.
     let again = swarm.join(engine, leader).await;
     assert_ne!(again.id, node.id);
 }

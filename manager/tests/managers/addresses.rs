@@ -106,6 +106,7 @@ impl Scene {
                 Err(format!("{running} of {} run, {status:?}", wanted.len()))
             })
             .await;
+
         let mut of_tasks = BTreeSet::new();
         for task in &running {
             let addresses = addresses(task);
@@ -114,6 +115,8 @@ impl Scene {
                 assert!(of_tasks.insert(address.clone()), "{address} is given twice");
             }
         }
+
+        // The gateway, the virtual IPs and the nodes' addresses must not collide with the tasks'.
         let mut others =
             vec![self.network().await.ipam.unwrap().configs[0].gateway.clone() + "/27"];
         let service = self.service(service).await.unwrap();
@@ -126,6 +129,7 @@ impl Scene {
             let attachments = node.attachments.into_iter().filter(on_it);
             others.extend(attachments.flat_map(|attachment| attachment.addresses));
         }
+
         let mut all = of_tasks.clone();
         for address in others {
             assert!(all.insert(address.clone()), "{address} is given twice");

@@ -20,7 +20,7 @@ fn options(arguments: &[&str]) -> SkepdOptions {
 /// Starts a daemon that ends by itself, and gives what it said; nothing if it goes on.
 async fn said_at_its_end(arguments: &[&str]) -> Option<String> {
     match Skepd::start(options(arguments)).await {
-        // It ended before it answered.
+        // The daemon exited before it answered.
         Err(error) => Some(error.to_string()),
         Ok(mut daemon) => daemon.wait_for_end().await.ok().map(|_| daemon.log()),
     }

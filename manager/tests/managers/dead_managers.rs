@@ -12,7 +12,8 @@ use crate::managers::support::{cluster, create_surely, update_cluster};
 
 /// The shortest time that is allowed, and as much again for slow machines.
 const DEMOTION_LIMIT: Duration = Duration::from_secs(60);
-/// What the daemon needs to find out that it was demoted, and to get the certificate of a worker.
+/// The time that the daemon may need to learn that it was demoted, and to get a worker's
+/// certificate.
 const RETURN_LIMIT: Duration = Duration::from_secs(60);
 
 /// "Dead managers".

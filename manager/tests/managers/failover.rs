@@ -23,6 +23,7 @@ async fn leader_ends(mut cluster: SkepdCluster, end: impl AsyncFnOnce(&mut Skepd
     let leader = cluster.leader().await.unwrap();
     let survivor = (leader + 1) % cluster.managers.len();
     let channel = cluster.managers[survivor].control_client();
+
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
         let stop = Arc::clone(&stop);
@@ -48,10 +49,12 @@ async fn leader_ends(mut cluster: SkepdCluster, end: impl AsyncFnOnce(&mut Skepd
             acknowledged
         }
     });
+
     create_surely(&cluster.managers[survivor], "before").await;
     end(&mut cluster, leader).await;
     create_surely(&cluster.managers[survivor], "after").await;
     stop.store(true, Relaxed);
+
     let acknowledged = writer.await.unwrap();
     let stored = names(&cluster.managers[survivor]).await;
     for name in &acknowledged {

@@ -51,7 +51,7 @@ async fn a_single_manager_goes_on_when_a_joiner_dies() {
     let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
     assert_eq!(managers, 1, "it is no manager before it votes");
 
-    // It continues by itself when it is back.
+    // The joiner continues by itself after its restart.
     joiner.set_delay(Duration::ZERO..=Duration::ZERO);
     joiner.restart().await.unwrap();
     first.wait_until_ready(2, 2).await.unwrap();

@@ -1,4 +1,4 @@
-//! What a manager answers to whoever scrapes its metrics.
+//! Tests the responses of a manager's metrics endpoint.
 
 use std::net::SocketAddr;
 

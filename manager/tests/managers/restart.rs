@@ -128,7 +128,7 @@ async fn start_elsewhere(manager: &mut Skepd) -> SocketAddr {
 #[tokio::test]
 async fn a_manager_with_a_new_address_can_lead() {
     let mut cluster = cluster(3).await;
-    // It misses a write, so only a manager that has moved can be elected.
+    // The third manager misses a write, so only a manager that has moved can be elected.
     cluster.managers[2].kill();
     create_surely(&cluster.managers[0], "missed").await;
     cluster.managers[..2].iter_mut().for_each(Skepd::kill);

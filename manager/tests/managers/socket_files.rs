@@ -92,7 +92,7 @@ impl ServiceManager {
 impl Drop for ServiceManager {
     fn drop(&mut self) {
         if let Some(daemon) = &mut self.daemon {
-            // It may have exited already.
+            // The daemon may have exited already.
             let _ = daemon.kill();
             let _ = daemon.wait();
         }

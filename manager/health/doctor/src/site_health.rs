@@ -121,7 +121,7 @@ struct Evidence<'e> {
     failure: Option<&'e SiteFailure>,
     /// Absent for a name whose certificate Skep does not manage.
     certificate: Option<&'e CertificateSummary>,
-    /// Of all nodes with a proxy.
+    /// The best reachability among all nodes that run a proxy.
     best_reach: ProxyReach,
     worst_reach: ProxyReach,
     /// Whether a daemon requests the name.

@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 
-/// What stands for what, in this order.
+/// Patterns of random values, and the placeholders that replace them. They are applied in this
+/// order.
 static RANDOM: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let patterns = [
         (r"SWMTKN-1-\w+-\w+", "<token>"),

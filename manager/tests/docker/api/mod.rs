@@ -29,7 +29,7 @@ const PAIRED_COMMANDS: &str = include_str!("paired.txt");
 const SKEPD: &str = env!("CARGO_BIN_EXE_skepd");
 /// Commands that run together at most: clients are slow to start.
 const TOGETHER_MAX: usize = 4;
-/// What the errors of a manager begin with.
+/// The prefix of each error that comes from a manager.
 pub const ERROR: &str = "Error response from daemon: ";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ fn differences(commands: &[&Command], stock: &Side, ours: &Side, docker: &Path) 
     })
 }
 
-/// What the stock manager and Skep make of a command, at the same time.
+/// Runs a command against the stock manager and Skep concurrently, and returns both outputs.
 fn on_both(stock: &Side, ours: &Side, docker: &Path, line: &str) -> [Vec<String>; 2] {
     thread::scope(|scope| {
         let stock = scope.spawn(|| stock.run(docker, line));

@@ -39,10 +39,12 @@ mod timed {
         let paired = &start_paired(engine).await;
         let (side, docker) = (side(&socket(paired), engine, engine), &clients()[0]);
         let run = |line| block_in_place(|| side.run(docker, line)).join("\n");
+
         run("docker network create early");
         run("docker swarm init --advertise-addr $ADDR");
         wait_until_ready(paired, engine).await;
         run("docker network create --driver overlay spare");
+
         second.join(paired, &paired.keys().await.unwrap().manager_join_token).await.unwrap();
         let is_voter = async |manager: &Skepd| {
             let status =
@@ -52,6 +54,8 @@ mod timed {
             if voters == 2 { Ok(()) } else { Err(voters) }
         };
         paired.wait_for("two voters", PROCESS_LIMIT, is_voter).await.unwrap();
+
+        // Losing one of the two voters loses the quorum.
         second.kill();
         for (line, expected) in COMMANDS {
             let start = Instant::now();

@@ -42,6 +42,7 @@ pub fn parse(text: &str) -> Vec<Command> {
             is_below = true;
             continue;
         }
+
         match (mark, commands.last_mut().filter(|_| is_below)) {
             ("#", Some(command)) => command.reason = rest.into(),
             ("-", Some(command)) => command.stock.push(rest.into()),
@@ -49,6 +50,7 @@ pub fn parse(text: &str) -> Vec<Command> {
             _ => is_below = false,
         }
     }
+
     for Command { line, reason, stock, ours, .. } in &commands {
         let is_same = stock.is_empty() && ours.is_empty();
         assert_eq!(reason.is_empty(), is_same, "a difference needs a reason: {line}");

@@ -118,6 +118,7 @@ fn answer(mut stream: BufReader<UnixStream>) -> (String, Vec<u8>) {
         let read = stream.read_line(&mut line).map(|_| line.trim_end().to_owned());
         read.unwrap_or_else(|error| format!("no answer: {error}"))
     };
+
     let status = line();
     let mut headers = Vec::new();
     loop {
@@ -127,12 +128,14 @@ fn answer(mut stream: BufReader<UnixStream>) -> (String, Vec<u8>) {
         }
         headers.push(header);
     }
+
     let is_chunked = headers.iter().any(|header| header == "transfer-encoding: chunked");
     let mut body = Vec::new();
     if !is_chunked {
         let _ = stream.read_to_end(&mut body);
         return (status, body);
     }
+
     loop {
         let mut size = String::new();
         let _ = stream.read_line(&mut size);

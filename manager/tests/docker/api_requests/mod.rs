@@ -39,7 +39,7 @@ fn difference(request: &Command, kinds: &Kinds, stock: &Side, ours: &Side) -> Op
     if !request.line.starts_with("GET ") {
         return compare();
     }
-    // What the managers add to an object comes a moment later.
+    // The fields that the managers add to an object appear a moment later.
     let mut last = None;
     let settled = until_blocking("the same answer", SETTLE_TIMEOUT, || {
         last = compare();

@@ -1,5 +1,6 @@
-//! The same random steps for a service under a stock manager and under Skep, both with simulated
-//! workers. `SKEP_TEST_SEQUENCES` sets the number of seeds, and `SKEP_TEST_FIRST_SEED` the first.
+//! Applies the same random steps to a service under a stock manager and under Skep, both with
+//! simulated workers. `SKEP_TEST_SEQUENCES` sets the number of seeds, and `SKEP_TEST_FIRST_SEED`
+//! the first seed.
 
 mod differences;
 mod sequence;

@@ -57,6 +57,7 @@ impl Sequence {
             6 => Step::Activate,
             _ => Step::Update(pick(rng, &[Good, Missing, Unhealthy])),
         };
+
         Sequence {
             seed,
             steps: (0..STEPS).map(step).collect(),
@@ -100,6 +101,7 @@ impl Sequence {
             runtime: Some(self.first_image.container(0)),
             ..Default::default()
         };
+
         ServiceSpec {
             annotations: Some(Annotations {
                 name: format!("seed-{}", self.seed),

@@ -61,14 +61,14 @@ pub struct Subject<'s> {
     drained: Option<usize>,
 }
 
-/// What a spec asks for.
+/// The image and the number of tasks that a spec asks for.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wanted {
     pub image: String,
     pub tasks: usize,
 }
 
-/// What the user sees of the service.
+/// The state of the service as the user sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Seen {
     pub wanted: Wanted,

@@ -18,7 +18,8 @@ const ENTRIES: [&str; 9] = [
     "ln -s missing @",
 ];
 const MODES: [&str; 6] = ["644", "600", "755", "555", "777", "1770"];
-/// Of folders only old times are shown: the copy itself changes those of its parents.
+/// A shell command that lists a tree. For folders it shows only old modification times, because a
+/// copy itself changes the times of its parent folders.
 const LIST: &str = r"{ find . ! -type d -printf '%p %y %m %U:%G %n %s %l %Ts\n'
     find . -type d -printf '%p %m %U:%G\n'; find . -type d -mtime +1 -printf '%p %Ts\n'
     find . -type f -exec md5sum {} +; } | sort";
@@ -52,6 +53,7 @@ async fn copies_equal_those_of_dockers_client() {
     machine.init();
     let id = machine.start_box();
     let root = machine.sh(&format!("docker inspect --format '/proc/{{{{.State.Pid}}}}/root' {id}"));
+
     let seeds = std::env::var("SKEP_TEST_COPIES").map_or(30, |text| text.parse().unwrap());
     let (mut different, mut successes) = (Vec::new(), 0);
     for seed in 0..seeds {
@@ -59,6 +61,7 @@ async fn copies_equal_those_of_dockers_client() {
         let trees = ["source", "target"].map(|folder| random_tree(rng, folder)).join("; ");
         machine.sh(&format!("rm -rf trees; mkdir trees; cd trees; {trees}"));
         let [source, target] = ["w/source", "w/target"].map(|tree| random_path(rng, tree));
+
         let option = if rng.random_bool(0.2) { "-L" } else { "" };
         let (paths, written) = if rng.random() {
             (format!("'{source}' '{id}:/{target}'"), root.as_str())
@@ -71,6 +74,7 @@ async fn copies_equal_those_of_dockers_client() {
                  {program} cp {option} {paths} && cd {written}/w/target && {LIST}"
             ))
         });
+
         successes += u64::from(theirs.0 == 0);
         if ours != theirs && (ours.0 == 0 || theirs.0 == 0) {
             let only = |one: &str, other: &str| {
@@ -86,6 +90,7 @@ async fn copies_equal_those_of_dockers_client() {
             ));
         }
     }
+
     assert!(different.is_empty(), "{}", different.join("\n"));
     assert!(successes > seeds / 4, "only {successes} copies were possible");
 }

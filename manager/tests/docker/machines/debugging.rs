@@ -152,16 +152,19 @@ fn dockers_client(machine: &Machine, container: &str) {
         )),
         "tty"
     );
+
     assert_eq!(
         machine.sh(&format!(
             "docker cp flat {container}:/third && docker cp {container}:/third . && cat third/*"
         )),
         "one"
     );
+
     assert_eq!(machine.sh(&format!("docker logs {container}")), "started");
     let unread_input = format!("docker exec -i {container} head -1 < <(seq 300000)");
     assert_eq!(machine.sh(&unread_input), "1");
     assert_eq!(machine.sh("skep stats --format '{{.Name}}' shop_web.2 2>/dev/null"), "shop_web.2");
+
     let name = machine.sh(&format!("docker inspect --format '{{{{.Name}}}}' {container}"));
     assert_eq!(
         machine.sh(&format!(
@@ -171,6 +174,7 @@ fn dockers_client(machine: &Machine, container: &str) {
         container
     );
     assert!(machine.sh(&format!("docker stats --no-stream {container}")).contains("shop_web.1"));
+
     for command in ["top", "restart", "rm --force"] {
         machine.refuses(
             &format!("docker {command} {container}"),
@@ -193,14 +197,17 @@ fn users(machine: &Machine, container: &str) {
              docker context import {user} {user}.tar"
         ));
     }
+
     let docker = |user: &str, words: &str| {
         format!("env -u DOCKER_HOST docker -c {user} {}", words.replace("ID", container))
     };
     let skep = |words: &str| format!("SKEP_HOST=127.0.0.1 SKEP_TOKEN=$(cat token) skep {words}");
     machine.sh("skep user token debugger 2>/dev/null > token");
+
     assert_eq!(machine.sh(&docker("debugger", "exec ID hostname")), container);
     assert_eq!(machine.sh(&skep("exec -i shop_web.1 cat /dev/stdin <<< secret")), "secret");
     machine.sh(&skep("cp shop_web.1:/etc/hostname ."));
+
     machine.refuses(&skep("exec shop_host true"), 125, "a bind mount of /etc is not allowed");
     machine.refuses(&docker("debugger", "exec --privileged ID true"), 1, "'administer'");
     machine.refuses(&docker("deployer", "exec ID true"), 1, "'exec'");
@@ -210,6 +217,7 @@ fn users(machine: &Machine, container: &str) {
         !machine.sh(&docker("reader", "inspect ID")).contains("hunter2")
             && machine.sh(&docker("deployer", "inspect ID")).contains("hunter2")
     );
+
     let audit =
         machine.sh("skep audit --user debugger --format '{{.Action}} {{.Object}} {{.Result}}'");
     for record in [
@@ -219,6 +227,8 @@ fn users(machine: &Machine, container: &str) {
     ] {
         assert!(audit.contains(record), "{audit}");
     }
+
+    // Removing a user ends their open sessions.
     let session = echoing(machine, &skep("exec -i shop_web.1 cat"));
     machine.sh("skep user rm debugger");
     session.expect("revoked");

@@ -1,4 +1,4 @@
-//! What `skep doctor` finds out about real engines and the overlay between them.
+//! Tests the findings of `skep doctor` about real engines and the overlay network between them.
 
 use super::machine::{IMAGE, Machine};
 

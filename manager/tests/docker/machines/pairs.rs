@@ -158,7 +158,7 @@ pub async fn an_upgrade_moves_no_container_until_the_operator_switches() {
     machine.skep(&["node", "update", "--label-rm", "skep.placement-role", "self"]).unwrap();
     assert_eq!(runs(machine, &["db", "proxy"])[0], before[0]);
 
-    // That release gave the engine the daemon's port, so a promotion would take it down.
+    // The old release gave the engine the daemon's port, so a promotion would take it down.
     let undo = ["takeover", "undo", "--yes", "--wait=1s", "--to", machine.host().name()];
     let refusal = machine.skep(&undo).unwrap_err().to_string();
     assert!(refusal.contains("uses port 2377"), "{refusal}");

@@ -1,4 +1,4 @@
-//! What `skep doctor` says when a setting of the machine keeps visitors from a published port.
+//! Tests the findings of `skep doctor` when a setting of the machine blocks a published port.
 
 use std::{net::TcpStream, time::Duration};
 

@@ -1,5 +1,5 @@
-//! What an engine sends again in a stop, a restart and a prune. Simulated workers do the same, and
-//! the stored times stay.
+//! Tests which task statuses an engine sends again during a stop, a restart and a prune. Simulated
+//! workers do the same, and the stored timestamps do not change.
 
 use std::{collections::BTreeSet, fs};
 

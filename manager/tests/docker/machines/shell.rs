@@ -43,7 +43,7 @@ impl Machine {
         )
     }
 
-    /// What a line prints, which must succeed.
+    /// Runs a shell command line and returns its output. Panics if the command fails.
     #[track_caller]
     pub fn sh(&self, line: &str) -> String {
         let (code, printed) = self.try_sh(line);
@@ -85,7 +85,7 @@ impl Machine {
 
 pub struct Conversation {
     child: Child,
-    /// What no call of `expect` has consumed.
+    /// The output that no call of `expect` has consumed yet.
     printed: Arc<Mutex<String>>,
 }
 

@@ -1,4 +1,5 @@
-//! What Docker's client gets through the socket of a manager, also while `skepd` restarts.
+//! Tests the streams that Docker's client receives through a manager's socket, also while `skepd`
+//! restarts.
 
 use super::{
     curl::{self, CURL},
@@ -28,7 +29,7 @@ async fn transfers_are_complete_or_fail() {
         format!("docker run --rm --network none {IMAGE} {long}"),
         format!("docker logs --follow {id}"),
         format!("docker export {id}"),
-        // It locks the container, so it comes after the others.
+        // `docker cp` locks the container, so it comes after the other commands that use it.
         format!("docker cp {id}:/big -"),
         format!("printf \"FROM {IMAGE}\\nRUN {long}\" | DOCKER_BUILDKIT=0 docker build -"),
     ];

@@ -91,6 +91,7 @@ impl Reader {
             self.exports += &format!("{command}; ");
             return;
         }
+
         let attempt = || {
             let line =
                 format!("export SKEP_RESOLVE_IMAGE=never no_proxy='*'; {}{command}", self.exports);
@@ -107,6 +108,7 @@ impl Reader {
         } else {
             attempt().unwrap_or_else(|printed| panic!("$ {command}\n{printed}"))
         };
+
         println!("$ {command}\n{printed}");
         if command.contains("join-token") || command.contains("user token") {
             self.token = printed.lines().find(|line| !line.contains(' ')).unwrap().to_owned();

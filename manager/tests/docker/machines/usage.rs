@@ -70,10 +70,12 @@ async fn usage_agrees_with_the_engine_and_a_cpu_load_scales_a_service() {
 fn a_node_without_skepd_and_its_owners_choice(manager: &Machine, worker: &Machine, token: &str) {
     manager.sh_until("skep exec remote true", "there is no skepd beside the engine; install it");
     manager.sh_until("skep stats", "there is no skepd beside the engine");
+
     let container = worker.engine_docker(&["ps", "-q"]).unwrap();
     worker.start_skepd(&["--container-access=none"]);
     worker.sh(&format!("skep swarm join --token {token} {}", manager.host().addr()));
     manager.sh_until("skep stats remote", "turned off by --container-access");
+
     worker.stop_skepd();
     worker.start_skepd(&["--container-access=usage"]);
     manager.sh_until("skep stats remote --format '{{.SampledTasks}} sampled'", "1 sampled");
@@ -89,6 +91,7 @@ fn a_node_without_skepd_and_its_owners_choice(manager: &Machine, worker: &Machin
             "{line}: {printed}"
         );
     }
+
     assert_eq!(
         worker.engine_docker(&["ps", "-q"]).unwrap(),
         container,

@@ -111,7 +111,7 @@ async fn docker_deploys_as_a_user_and_traefik_only_discovers() {
     assert!(!docker("-c operator service inspect blog_site").unwrap().contains("hunter2"));
     assert!(machine.docker(&["service", "inspect", "blog_site"]).unwrap().contains("hunter2"));
 
-    // What the proxy's own socket answers, also after the daemon has made a new one.
+    // Check the answers of the proxy's own socket, also after the daemon has recreated it.
     let pid = machine.engine_docker(&["inspect", "--format={{.State.Pid}}", &proxy]).unwrap();
     let socket = format!("-Hunix:///proc/{pid}/root/var/run/docker.sock");
     for _ in 0..2 {

@@ -46,7 +46,7 @@ async fn stock_engines_become_managers_and_lead_without_losing_anything() {
     create_config(&skepd.control_client(), "after", "a".repeat(LARGE_BYTES)).await.unwrap();
     create_secret(&skepd).await;
     docker(by_token, &["network", "create", "--driver", "overlay", "front"]).unwrap();
-    // It stays pending, so nothing about it changes by itself.
+    // The service's task stays pending, so nothing about it changes by itself.
     let service = ["service", "create", "--detach", "--no-resolve-image", "--name", "waiting"];
     let nowhere = ["--network", "front", "--constraint", "node.labels.place==nowhere", "image"];
     docker(by_promotion, &[&service[..], &nowhere].concat()).unwrap();

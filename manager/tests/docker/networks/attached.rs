@@ -24,8 +24,8 @@ const SUBNET: &str = "10.99.7.0/24";
 /// Name of the container, and the answer of its web server.
 const NAME: &str = "visitor";
 
-/// It can reach a container of a service on another engine, and the reverse. When it is removed, so
-/// are its task and address.
+/// Checks that a manually attached container and a service's container on another engine can reach
+/// each other. Removing the attached container also removes its task and address.
 pub async fn containers_can_be_attached_manually(scene: &Scene) {
     let network = scene.create_network(overlay("open").subnet(SUBNET).attachable()).await;
     let closed = scene.create_network(overlay("closed")).await;

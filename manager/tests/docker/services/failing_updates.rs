@@ -56,7 +56,7 @@ async fn a_failed_update_is_paused(scene: &Scene, service: &str, broken: &Spec) 
         format!("update paused due to failure or early termination of task {}", failed.id)
     );
     assert_eq!(recording.places(), 1, "one place was tried");
-    // That place returns to the old spec, with a new container.
+    // The slot that was tried returns to the old spec, with a new container.
     let after = containers(scene, service);
     assert_eq!(after.intersection(&before).count(), REPLICAS - 1, "{before:?} {after:?}");
 }

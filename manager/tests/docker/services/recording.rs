@@ -217,6 +217,7 @@ pub fn happenings(engine: &DockerHost, service: &str, since: SystemTime) -> Vec<
         ],
     );
     let listed = listed.unwrap();
+
     let read = |line: &str| -> Option<Happening> {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;
         Some(Happening {

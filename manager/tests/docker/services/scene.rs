@@ -311,6 +311,7 @@ impl Scene {
             }
         })
         .await;
+
         let explained = self.explain(service).await;
         let waiting: Vec<_> = explained.tasks.iter().filter(|task| task.placement == 1).collect();
         assert_eq!((waiting.len(), explained.placements.len()), (count, 1), "{explained:?}");

@@ -11,7 +11,7 @@ use crate::docker::services::command::{Line, Running};
 /// More than three heartbeats of a stock group, but too short for a node to be marked as down.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// What fails when the command announces a step.
+/// The component that fails when the command announces a step.
 #[derive(Clone, Copy, Debug)]
 enum Loss {
     /// The command, with SIGKILL.

@@ -86,7 +86,7 @@ async fn reaches_state(manager: &Skepd, wanted: &str) {
     reached.await.unwrap();
 }
 
-/// What the node says that it is.
+/// Returns the swarm state that the node reports for itself in `/info`.
 async fn local_state(manager: &Skepd) -> String {
     let (status, info) = ask(manager, "GET", "/info", "").await;
     assert_eq!(status, 200, "{info}");

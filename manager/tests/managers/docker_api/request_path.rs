@@ -86,9 +86,11 @@ impl Setup {
             tls: free_loopback().unwrap(),
             _shutdown: shutdown.clone().drop_guard(),
         };
+
         let path = setup.request_path();
         let socket = control_socket::bind(&setup.socket("control")).unwrap();
         tokio::spawn(control_socket::serve(socket, path.clone(), shutdown.clone()));
+
         let plain = DockerOptions {
             docker_api: vec![
                 DockerAddress::Unix(setup.socket("docker")),
@@ -103,6 +105,7 @@ impl Setup {
             docker_api_tls_ca: Some(setup.certificates.path("ca.pem")),
             ..Default::default()
         };
+
         for options in [plain, tls] {
             let listeners = docker_api::bind(&options, &setup.socket("control")).await.unwrap();
             tokio::spawn(docker_api::run(listeners, path.clone(), shutdown.clone()));

@@ -20,8 +20,8 @@ const LARGE_BYTES: usize = 900_000;
 /// Tasks that write a line each millisecond, and how far one of them is read.
 const WRITERS: u64 = 10;
 const LINES: usize = 2_999;
-/// What a manager may need more while nobody reads: a MiB of encoded lines for each client takes
-/// several times as much.
+/// How much a manager's memory may grow while no client reads. Buffering a MiB of encoded lines for
+/// each client takes several times as much.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 async fn open_all(manager: &Skepd, path: &str) -> Vec<Incoming> {
@@ -57,7 +57,7 @@ async fn clients_that_do_not_read_cost_little_and_hold_up_nobody() {
     let spec =
         json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": container }, "Mode": mode });
     assert_eq!(ask(&manager, "POST", "/services/create", spec.to_string()).await.0, 201);
-    // What the writes themselves take does not count.
+    // Warm up first, so that the memory for the writes themselves is not counted.
     for number in 0..LARGE_EVENTS {
         create_and_remove(&manager, format!("first-{number}")).await;
     }

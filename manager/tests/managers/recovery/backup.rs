@@ -125,6 +125,7 @@ async fn a_backup_under_load_is_complete_and_consistent() {
     let cluster = cluster(3).await;
     let writers = (0..24).map(|n| cluster.managers[n % 3].control_client()).collect();
     let writers = Writers::start(writers, "load");
+
     let folder = tempfile::tempdir().unwrap();
     let mut files = Vec::new();
     for (number, manager) in cluster.managers.iter().enumerate() {
@@ -134,6 +135,7 @@ async fn a_backup_under_load_is_complete_and_consistent() {
         skep_succeeds(manager, &["backup", "create", &file]);
         files.push(file);
     }
+
     let written = writers.stop().await;
     assert!(written.unknown.is_empty(), "{:?}", written.unknown);
     let mut last = 0;
@@ -143,6 +145,8 @@ async fn a_backup_under_load_is_complete_and_consistent() {
         last = facts.raft_index;
         let names = config_names(objects.configs);
         assert!(names.contains(&format!("before-{number}")));
+
+        // A consistent backup has each writer's configs without gaps.
         for writer in 0..24 {
             let prefix = format!("load-{writer}-");
             let of_writer = names.iter().filter_map(|name| name.strip_prefix(&prefix));

@@ -105,6 +105,7 @@ async fn a_manager_replaces_its_expired_certificate() {
 async fn expired_managers_renew_with_their_clocks_set_back() {
     let (mut members, nodes) = three_managers(&Clock::shifted(HOUR)).await;
     drop(nodes);
+
     let too_late = Clock::shifted(8 * DAY);
     join_all(members.iter_mut().map(Member::stop)).await;
     for member in &mut members {
@@ -112,6 +113,7 @@ async fn expired_managers_renew_with_their_clocks_set_back() {
         let error = member.status().await.error;
         assert!(error.starts_with("this node's certificate expired: it ended "), "{error}");
     }
+
     join_all(members.iter_mut().map(Member::stop)).await;
     let set_back = Clock::shifted(HOUR + RENEWED_BY);
     for member in &mut members {
@@ -126,6 +128,7 @@ async fn expired_managers_renew_with_their_clocks_set_back() {
         .await
         .unwrap();
     }
+
     set_back.advance(RENEWED_BY);
     for (place, member) in members.iter().enumerate() {
         assert_eq!(member.status().await.error, "");

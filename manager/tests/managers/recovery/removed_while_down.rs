@@ -106,6 +106,7 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
     })
     .await;
     scene.remove().await;
+
     scene
         .keeper()
         .wait_for("the rotation to end", SETTLE_LIMIT, async |keeper| {
@@ -118,6 +119,7 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
         })
         .await
         .unwrap();
+
     for node in scene.restart().await {
         let said = node.wait_for("it to say what is wrong", SETTLE_LIMIT, async |node| {
             let status = node.status().await.map_err(|status| status.to_string())?;

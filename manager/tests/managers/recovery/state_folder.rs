@@ -105,6 +105,7 @@ async fn an_unusable_file_is_reported_and_the_manager_works_after_a_repair() {
         ("raft/format", Fault::Missing, "raft/format is damaged: it is missing although a log"),
         ("raft/witness", Fault::Folder, "raft/witness: Is a directory"),
     ];
+
     let mut manager = start("manager").await;
     manager.init().await.unwrap();
     create_surely(&manager, "written").await;
@@ -112,12 +113,16 @@ async fn an_unusable_file_is_reported_and_the_manager_works_after_a_repair() {
         start_through(manager.options(), WITHOUT_RIGHTS);
     }
     manager.kill();
+
+    // With these faults, the daemon exits.
     for &(name, fault, expected) in ends {
         let broken = Broken::new(&manager.state_dir(), name, fault);
         let said = refuses_to_start(&mut manager).await;
         assert!(said.contains(expected), "{name} {fault:?}: {said}");
         broken.mend();
     }
+
+    // With these faults, the daemon keeps running and reports the error.
     for &(name, fault, expected) in stays {
         let broken = Broken::new(&manager.state_dir(), name, fault);
         manager.restart().await.unwrap();
@@ -128,6 +133,7 @@ async fn an_unusable_file_is_reported_and_the_manager_works_after_a_repair() {
         manager.kill();
         broken.mend();
     }
+
     manager.restart().await.unwrap();
     assert_eq!(names(&manager).await, ["written".to_owned()].into());
 }
@@ -183,7 +189,7 @@ async fn the_swarm_state_of_a_docker_engine_is_refused_and_not_changed() {
         assert!(said.contains("holds the swarm state of a Docker Engine"), "{kind}: {said}");
         assert!(said.contains("choose another --state-dir"), "{kind}: {said}");
         assert!(contents(&state) == before, "the state of a {kind} was changed");
-        // It does not exist the second time.
+        // The folder no longer exists in the second round.
         let _ = fs::remove_dir_all(state.join("raft"));
     }
 }

@@ -1,4 +1,5 @@
-//! What a worker can read: its own tasks, and the secrets and configs that they use at the moment.
+//! Tests that a worker can read only its own tasks, and the secrets and configs that they currently
+//! use.
 
 use std::collections::BTreeSet;
 

@@ -22,7 +22,7 @@ async fn a_worker_can_report_only_its_own_tasks_in_its_own_session() {
     for (door, channel) in scene.routes(0).await {
         let mut client = DispatcherClient::new(channel);
         let report = intruder.report(&other.id, TaskState::Failed);
-        // It is ignored, as `before` shows at the end.
+        // The report is ignored, as the comparison with `before` shows at the end.
         client.update_task_status(report).await.unwrap();
         for state in [-1, 1, i32::MAX] {
             let updates = vec![update(&own.id, state)];

@@ -186,6 +186,7 @@ impl Scene {
             mode: Some(Mode::Replicated(ReplicatedService { replicas: 1 })),
             ..Default::default()
         };
+
         let request = CreateServiceRequest { spec: Some(spec) };
         let service = listed(self.control().create_service(request).await).service.unwrap();
         wait::until("the task to be assigned", SETTLE_LIMIT, async || {

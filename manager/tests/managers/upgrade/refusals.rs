@@ -48,7 +48,7 @@ async fn a_manager_of_0_6_is_refused_and_keeps_its_state() {
     wait_for_output(first, &["doctor"], &["unsupported-version: manager-3 runs Skep 0.6"]).await;
     assert!(raft_status(last).await.commit_index < raft_status(first).await.commit_index);
 
-    // It stays a manager, also through a restart.
+    // The node with the old version stays a manager, also after a restart.
     replace(last, &old.skepd()).await;
     create_surely(first, "after-its-restart").await;
     let status = last.status().await.unwrap();

@@ -57,9 +57,9 @@ async fn open(release: &ReleasedState, kind: &str) -> Skepd {
 
 /// Which `skep` reads a state.
 enum Client {
-    /// That of this version. It may add fields and omit empty ones.
+    /// The client of the current version. It may add fields and omit empty ones.
     Current,
-    /// That of the release. It must print exactly what was recorded.
+    /// The client of the release. It must print exactly what was recorded.
     Released(PathBuf),
 }
 
@@ -91,6 +91,7 @@ fn compare(release: &ReleasedState, kind: &str, client: &Client, manager: &Skepd
             }
             _ => skep(&[*command, &["--format", "json"]].concat()),
         };
+
         let described = |text: &str| {
             let mut described = Described::default();
             described.add_json(file, &json_values(text).into());
@@ -108,6 +109,7 @@ fn compare(release: &ReleasedState, kind: &str, client: &Client, manager: &Skepd
         };
         found.extend(differences(&recorded, &printed, &[]));
     }
+
     assert!(
         found.is_empty(),
         "{}: {} differences:\n{}",

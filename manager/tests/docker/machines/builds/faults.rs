@@ -5,7 +5,7 @@ use skep_testkit::requirements::{missing_programs, skipped};
 use super::{form_swarm, make_leader, write_project};
 use crate::docker::machines::{holds::FROM_OTHERS, machine::Machine};
 
-/// What the registry of a machine sends to its engine.
+/// Firewall options that match the packets from a machine's registry to its engine.
 const PULLS: &str = "--in-interface lo --protocol tcp --source-port 377";
 const UP: &str = "unset DOCKER_HOST; cd /var/lib/shop; skep up";
 const FIELDS: &str = "    deploy:
@@ -16,7 +16,7 @@ const FIELDS: &str = "    deploy:
 
 struct Scene<'a> {
     machines: &'a [Machine],
-    /// It has the containerd store, and is a follower.
+    /// The machine that runs the commands. It uses the containerd image store, and is a follower.
     client: &'a Machine,
 }
 

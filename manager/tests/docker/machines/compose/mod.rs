@@ -1,5 +1,5 @@
-//! The same projects give the same answers under `docker compose` on one engine, and under
-//! `skep up` on three machines. The files ask for `dnsrr`, so that any kernel runs them alike.
+//! Tests that projects behave the same under `docker compose` on one engine and under `skep up` on
+//! three machines. The Compose files ask for `dnsrr`, so that they run alike on any kernel.
 
 mod adoption;
 mod applications;

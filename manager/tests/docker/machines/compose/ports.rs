@@ -1,4 +1,5 @@
-//! What a deployment says of ports and names that work under Compose, and not in a swarm.
+//! Tests the messages of a deployment about ports and names that work under Compose, but not in a
+//! swarm.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What the projects are given, and what they are asked.
+//! The inputs that the tests give to the projects, and the commands that probe their behaviour.
 
 /// A shell command in the container of a service.
 pub struct Command {

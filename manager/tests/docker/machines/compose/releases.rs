@@ -1,4 +1,4 @@
-//! What a release is on a real engine: its files, its one-off tasks, and the backup before it.
+//! Tests a release on a real engine: its files, its one-off tasks, and the backup before it.
 
 use std::fs;
 

@@ -24,6 +24,7 @@ fn start_knot(machine: &Machine, primary: &Machine, secondary: &Machine) {
     let [addr, first, second] = [machine, primary, secondary].map(|machine| machine.host().addr());
     let folder = machine.host().lib_dir().join("knot");
     fs::create_dir_all(&folder).unwrap();
+
     let source = if addr == first { "acl: skep" } else { "master: primary" };
     let settings = format!(
         "server:
@@ -50,6 +51,7 @@ zone:
 "
     );
     fs::write(folder.join("knot.conf"), settings).unwrap();
+
     let zone = format!(
         "@ 60 SOA ns1 admin 1 86400 86400 864000 60
 @ 60 NS ns1
@@ -62,6 +64,7 @@ challenges 60 TXT foreign
 "
     );
     fs::write(folder.join("zone"), zone).unwrap();
+
     machine.sh("knotd -c knot/knot.conf > knot.log 2>&1 &");
     machine.sh_until("knotc -c knot/knot.conf zone-read example.org", "foreign");
 }
@@ -87,6 +90,7 @@ fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
     let name = leader.host().name();
     let nodes = "skep node ls --format '{{.Hostname}} {{.ManagerStatus}}'";
     secondary.sh_until(&format!("skep raft transfer {name}; {nodes}"), &format!("{name} Leader"));
+
     let serial = "skep certificate inspect --format '{{.Serial}} {{.Status}}' '*.example.org'";
     let (old, before) = (secondary.try_sh(serial).1, lab.requests(step));
     let (validations, is_early) = (lab.requests("/chalZ"), ["/order-plz", "wait"].contains(&step));
@@ -104,10 +108,12 @@ fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
         leader.kill_skepd();
         leader.start_skepd(&[]);
     };
+
     secondary.sh(&format!("skep certificate {command} --detach '*.example.org'"));
     if is_early {
         kill();
     }
+
     let has_challenge = eventually("a TXT record", || match challenges(primary) {
         0 => new_certificate().map(|()| false),
         _ => Ok(true),
@@ -116,6 +122,7 @@ fn order_and_kill_leader(lab: &Lab, command: &str, step: &str) {
     if !has_challenge {
         return order_and_kill_leader(lab, command, step);
     }
+
     secondary.sh("knotc -c knot/knot.conf zone-refresh example.org");
     if !is_early {
         kill();

@@ -5,7 +5,7 @@ use std::fs;
 use super::{lab::Lab, load, site::SHOP};
 use crate::docker::machines::machine::{IMAGE, eventually};
 
-/// It has Traefik's labels, with a middleware of its own.
+/// The host name of a service that is routed by Traefik's labels, with a middleware of its own.
 const OWN: &str = "own.example.org";
 const OWN_PATH: &str = "/app/hostname";
 

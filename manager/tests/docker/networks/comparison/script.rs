@@ -229,14 +229,17 @@ async fn refusals(side: &mut Side<'_>) {
         };
         networks.iter().find(is_it).unwrap().id.clone()
     };
+
     let used = side.create_service(&service("used", 0).network(&id("plain")), 0).await;
     let publishes = side.create_service(&service("publishes", 0).ingress_port(8099, 80), 0).await;
     side.call(&used, "service used");
     side.call(&publishes, "service publishes");
+
     side.refuse_removal("removal of a network in use", &id("plain")).await;
     side.refuse_removal("removal of ingress in use", &id("ingress")).await;
     side.refuse_removal("removal of host", &id("host")).await;
     side.refuse_removal("removal of nothing", "nosuch").await;
+
     let mut second = overlay("ingress-too");
     second.0.ingress = true;
     side.refuse_network("a second ingress", &second).await;
@@ -248,6 +251,7 @@ async fn refusals(side: &mut Side<'_>) {
     side.refuse_network("malformed gateway", &gateway).await;
     let range = overlay("bad").subnet_with("10.80.0.0/24", "nonsense", "");
     side.refuse_network("malformed range", &range).await;
+
     let port = service("late", 0).ingress_port(8099, 80);
     side.refuse_service("a port in use", &port).await;
     let without = service("late", 0).without_address().ingress_port(8100, 80);
@@ -256,10 +260,12 @@ async fn refusals(side: &mut Side<'_>) {
     side.refuse_service("a port twice", &twice).await;
     let on_ingress = service("late", 0).network(&id("ingress"));
     side.refuse_service("on the ingress network", &on_ingress).await;
+
     let words = ["run", "--rm", "--network", "plain", IMAGE, "true"];
     let said = docker(side.worker, &words).unwrap_err().to_string();
     let code = said.split_once("code = ").and_then(|(_, said)| said.split_whitespace().next());
     let path = "refused/attachment to a network that is not open";
     side.described.add_line(path, code.unwrap_or(&said));
+
     side.remove_services(&[used, publishes]).await;
 }

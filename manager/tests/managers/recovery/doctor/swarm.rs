@@ -91,7 +91,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // It fails unless the file system is frozen.
+        // The command fails unless the file system is frozen.
         let _ = self.command("fsfreeze --unfreeze").output();
     }
 }

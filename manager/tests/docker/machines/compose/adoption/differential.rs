@@ -26,7 +26,7 @@ const FIRST_WRITES: &str = "mkdir old; for name in a b c old/d; do echo $RANDOM 
 const LATER_WRITES: &str = "rm -r old; mv a renamed; echo $RANDOM > c; touch -d 2020-01-01 c
     head -c 70000 /dev/urandom > new; chown 34:35 . new";
 
-/// What the engine shows of a container, and what the container sees.
+/// A container's settings as the engine shows them, and its environment as seen from inside.
 #[derive(Clone, Debug, PartialEq)]
 struct Seen {
     settings: Value,

@@ -16,7 +16,7 @@ pub enum Variable {
     Shell,
 }
 
-/// What another container shares with the project.
+/// The resource that a container outside of the project shares with it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Neighbour {
     Nothing,
@@ -24,7 +24,8 @@ pub enum Neighbour {
     NamedVolume,
     OwnNetwork,
     ExternalNetwork,
-    /// It pulls a newer image before the adoption, and again before the way back.
+    /// The image tag. The neighbour pulls a newer image before the adoption, and again before the
+    /// return to Compose.
     Tag,
 }
 

@@ -1,5 +1,5 @@
-//! What an adoption and the way back cannot keep is named before anything stops, and the advice
-//! works as it is printed.
+//! Tests that everything an adoption or the return to Compose cannot preserve is reported before
+//! any container stops, and that the advice works exactly as printed.
 
 use std::fs;
 

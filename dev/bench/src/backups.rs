@@ -65,12 +65,13 @@ enum Method {
     ByHand,
 }
 
-/// What one backup has cost.
+/// The measured cost of one backup.
 struct Round {
     /// How long the database did not answer.
     down_seconds: f64,
     total_seconds: f64,
-    /// What the database has logged since the backup before, which has each changed page once.
+    /// The bytes that the database has logged since the previous backup. Its log contains each
+    /// changed page once.
     changed_bytes: u64,
     /// By `skepd` and restic, also from the cache and through pipes.
     read_bytes: u64,
@@ -258,7 +259,7 @@ impl<'m> Server<'m> {
                 machine.0.addr(),
                 self.storage.restic_url("skep")
             ))?;
-            // It is refused until the engine has joined.
+            // The restore is refused until the engine has joined.
             let restore = || machine.sh("skep volume restore --all --yes --quiet");
             until_blocking("the restore", START_TIMEOUT, restore)?;
         }

@@ -35,7 +35,8 @@ pub fn skepd_program(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
-/// The same for any number of given programs; at least one.
+/// Returns the paths of the given `skepd` programs, or that of the default program if none is
+/// given.
 pub fn skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     match given {
         [] => Ok(vec![skepd_program(None)?]),
@@ -43,7 +44,8 @@ pub fn skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     }
 }
 
-/// The same with the name of each in reports: "skep" for a single one, else its path.
+/// Like `skepd_programs`, but also returns each program's name for reports: "skep" if there is only
+/// one, and otherwise its path.
 pub fn named_skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<(String, PathBuf)>> {
     let name = |program: &Path| {
         if given.len() > 1 { program.display().to_string() } else { "skep".into() }

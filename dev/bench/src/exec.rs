@@ -157,6 +157,7 @@ fn busy_sessions(leader: Machine<'_>, follower: Machine<'_>) -> anyhow::Result<(
             })
             .map(|thread| thread.join())
     });
+
     let mut mebibytes = Vec::new();
     for (machine, printed) in [leader, follower].into_iter().zip(printed) {
         mebibytes.extend(
@@ -168,6 +169,7 @@ fn busy_sessions(leader: Machine<'_>, follower: Machine<'_>) -> anyhow::Result<(
         );
         ensure!(machine.sh("sort -u codes")? == "0", "a busy session has failed");
     }
+
     let after = leader.swarm_state()?;
     ensure!(before == after, "the raft term or a node has changed: {before:?}, then {after:?}");
     println!(

@@ -52,7 +52,7 @@ pub struct Lists {
 #[derive(Serialize)]
 struct Measured {
     target: String,
-    /// Of `skep task ls`.
+    /// The duration of `skep task ls`.
     seconds: f64,
     /// The peak memory.
     client_mib: f64,
@@ -128,7 +128,8 @@ impl Lists {
             if read == 0 {
                 break;
             }
-            // It has all rows in memory when it prints the first, and then waits for this reader.
+            // The client has all rows in memory when it prints the first, and then waits for this
+            // reader.
             if lines == 0 {
                 peak = peak_resident_bytes(pid).unwrap_or_default();
             }

@@ -54,7 +54,7 @@ impl Machine<'_> {
         self.sh("skep raft status --format '{{.Term}}'; skep node inspect --format '{{.Version.Index}}' $(skep node ls -q)")
     }
 
-    /// What a line prints.
+    /// Runs a shell command line on the machine and returns its output.
     pub fn sh(&self, line: &str) -> anyhow::Result<String> {
         let line = format!("PATH=\"${{0:+$0:}}$PATH\"; cd /var/lib; {line}");
         Ok(run(self.0.command("bash").args(["-o", "pipefail", "-c", &line]).arg(self.1))?

@@ -137,6 +137,7 @@ impl Client {
         } else {
             Annotations { name, ..Annotations::default() }
         });
+
         let id = match kind {
             Kind::Config => {
                 let spec = Some(ConfigSpec { annotations, data, ..ConfigSpec::default() });
@@ -176,6 +177,7 @@ impl Client {
     ) -> Result<Vec<(String, String)>, Status> {
         let name_prefixes = vec![prefix.to_owned()];
         let name = |annotations: Option<Annotations>| annotations.unwrap_or_default().name;
+
         match kind {
             Kind::Config => {
                 let filters = Some(list_configs_request::Filters {

@@ -45,6 +45,7 @@ impl Samples {
             Fleet::join(FleetOptions::new(vec![leader.addr().to_string()], token), self.workers)
                 .await?;
         fleet.wait_until_registered(SETTLE_LIMIT).await?;
+
         for number in 0..self.services {
             leader
                 .control_client()
@@ -58,8 +59,11 @@ impl Samples {
                 .ok_or("not yet")
         };
         wait::until("all tasks to run", SETTLE_LIMIT, all_run).await?;
+
         sleep(ROUND_DURATION / 3).await;
         measure("without reports", 1, &cluster).await?;
+
+        // Start the workers' reports one by one, to spread them over the report interval.
         let mut reporting = JoinSet::new();
         for (seed, worker) in (0..).zip(fleet.workers()) {
             reporting.spawn(worker.report_usage(seed, |_| {
@@ -69,6 +73,7 @@ impl Samples {
         }
         sleep(ROUND_DURATION / 3).await;
         measure("with reports", ROUNDS, &cluster).await?;
+
         for manager in &cluster.managers {
             let usage =
                 StatsClient::new(manager.channel()).get_usage(GetUsageRequest::default()).await?;

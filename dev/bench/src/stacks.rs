@@ -22,8 +22,8 @@ use crate::{clusters::skepd_programs, statistics::Summary};
 const WORKERS: usize = 20;
 /// Services per network; a network has room for 253 addresses.
 const NETWORK_SIZE: usize = 50;
-/// What is measured, in this order: its name, the words of the command, the version of the images,
-/// and the exit code.
+/// The measured steps, in order. Each has a name, the arguments of the command, the version of the
+/// images, and the expected exit code.
 const STEPS: [(&str, &str, u32, i32); 6] = [
     ("first deploy", "deploy --quiet -c compose.yaml", 1, 0),
     ("deploy, no change", "deploy --quiet -c compose.yaml", 1, 0),

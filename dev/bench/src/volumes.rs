@@ -81,6 +81,7 @@ impl Volumes {
             [0, 1].map(|index| Machine(&hosts.hosts()[index], skepd.parent().unwrap_or(skepd)));
         let _processes = self.prepare(skepd, leader, worker, shape)?;
         let before = leader.swarm_state()?;
+
         let (mut by_hand, mut moved) = (Vec::new(), Vec::new());
         for round in 0..self.rounds {
             by_hand.push(copy_by_hand(leader, worker, round)?);
@@ -95,6 +96,7 @@ impl Volumes {
             moved.push(Times { copy, down });
         }
         ensure!(before == leader.swarm_state()?, "the raft term or a node has changed");
+
         println!("{} files, {} MiB:", shape.files, (shape.pages() * PAGE_BYTES) >> 20);
         for (name, times) in [("rsync", by_hand), ("skep", moved)] {
             let copy = Summary::shown(times.iter().map(|times| times.copy), 1);
@@ -122,6 +124,7 @@ impl Volumes {
             let limit = "qdisc add dev eth0 root tbf burst 1m latency 20ms rate".split(' ');
             skep_testkit::command::run(machine.0.command("tc").args(limit).arg(&self.rate))?;
         }
+
         worker.sh(r"mkdir copies && printf '[copies]\npath=/var/lib/copies\nuid=0\ngid=0\nread only=no\n' > rsyncd.conf")?;
         let mut rsync = worker.0.command("rsync");
         rsync.args([
@@ -131,6 +134,7 @@ impl Volumes {
             "--dparam=reverselookup=no",
         ]);
         processes.push(HostProcess::spawn(&mut rsync, &worker.0.lib_dir().join("rsync.log"))?);
+
         leader.sh("docker volume create data")?;
         shape.fill(&leader.0.lib_dir().join(FOLDER))?;
         let check = format!(

@@ -14,9 +14,9 @@ pub const SECOND_SITE: &str = "admin.example.org";
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum BlogRelease {
     Good,
-    /// It exits after a second, and keeps the secret of the release before it.
+    /// A release that exits after a second, and keeps the secret of the previous release.
     Crashing,
-    /// It works, and has a second name whose port is wrong.
+    /// A release that works, but has a second host name with a wrong port.
     WrongPort,
 }
 

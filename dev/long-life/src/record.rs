@@ -1,4 +1,4 @@
-//! What was really done and seen. Nothing here but the messages comes from Skep.
+//! The record of what was really done and observed. Only the messages in it come from Skep.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -70,7 +70,7 @@ pub struct Dated {
     pub at: SystemTime,
 }
 
-/// What the observer sees of one machine.
+/// The observer's view of one machine.
 #[derive(Clone, Default)]
 pub struct View {
     /// The running containers by their host names; `None` if the engine cannot be asked.
@@ -93,7 +93,7 @@ pub struct Record {
     pub job_ran_at: Option<SystemTime>,
     pub heartbeats: Vec<SystemTime>,
     pub messages: Vec<Message>,
-    /// What containers say that they have started with. They are not judged yet.
+    /// The versions that containers have reported at their start, and that are not checked yet.
     pub starts: Vec<Dated>,
     /// The oldest version that may start from each time on, in the order of time.
     pub oldest_allowed: Vec<Dated>,

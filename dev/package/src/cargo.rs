@@ -36,7 +36,7 @@ pub fn run(command: &mut Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What rustc prints with these arguments.
+/// Runs rustc with these arguments and returns its output.
 pub fn rustc(workspace: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     let output =

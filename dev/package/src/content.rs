@@ -11,7 +11,7 @@ pub struct InstalledFile {
     pub path: String,
     /// The permissions.
     pub mode: u32,
-    /// What is in it.
+    /// The content of the file.
     pub data: Vec<u8>,
 }
 

@@ -66,12 +66,14 @@ fn main() -> anyhow::Result<()> {
         None => programs::build(workspace, options.portable.as_deref(), options.pgo)?,
     };
     let needs = Needs::of(&[programs.join("skepd"), programs.join("skep")])?;
+
     let skep = if needs.architecture == std::env::consts::ARCH {
         programs.join("skep")
     } else {
         cargo::run(&mut cargo::command(workspace, "build --bin skep"))?;
         workspace.join("target/debug/skep")
     };
+
     std::fs::create_dir_all(&options.out)
         .with_context(|| format!("cannot create {}", options.out.display()))?;
     for format in options.formats {
@@ -87,6 +89,7 @@ fn main() -> anyhow::Result<()> {
         };
         println!("{}", path.display());
     }
+
     std::fs::copy(workspace.join("deploy/install.sh"), options.out.join("install.sh"))
         .context("cannot copy the installation script")?;
     checksums::write(&options.out).context("cannot write the checksums")

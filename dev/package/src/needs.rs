@@ -1,14 +1,14 @@
-//! What the programs need from the system: the architecture, and versions of its libraries.
+//! The system requirements of the programs: the architecture, and the versions of system libraries.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::{Context as _, bail};
 use object::{Architecture, Object as _, read::elf::ElfFile64};
 
-/// What the versions of glibc's symbols begin with.
+/// The prefix of glibc's symbol versions.
 const GLIBC: &str = "GLIBC_";
 
-/// What a package depends on.
+/// The system requirements of a package.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Needs {
     /// As the compiler calls it, such as `x86_64`.

@@ -203,6 +203,7 @@ impl Faults {
         }
         let incoming: Vec<_> = outgoing.iter().map(|&(from, to)| (to, from)).collect();
         let both = [outgoing.clone(), incoming.clone()].concat();
+
         match kind {
             FaultKind::Kill => world.kill(host),
             FaultKind::Terminate => {
@@ -262,6 +263,7 @@ impl Faults {
                     }
                 }
             }
+
             let machine = &mut world.machines[host];
             machine.host.disk.set_hung(is_hung);
             machine.host.is_stalled = is_stalled;
@@ -273,6 +275,7 @@ impl Faults {
                 }
             }
         }
+
         world.network.lock().outages = outages;
     }
 }

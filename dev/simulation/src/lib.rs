@@ -86,7 +86,8 @@ impl Simulation {
         match plan.scenario {
             Scenario::Rollouts => rollouts::run(self, plan.rng("rollouts"))?,
             Scenario::Maintenance => maintenance::run(self, plan)?,
-            // It ends amid its faults. The other histories check what follows those.
+            // This history ends while its faults are active. The other histories check the
+            // recovery.
             Scenario::Users => return users::run(self, plan.rng("users")),
             Scenario::Clones => return clones::run(self, plan),
             Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {

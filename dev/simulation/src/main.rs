@@ -277,11 +277,13 @@ fn run_seeds(options: &Options) -> anyhow::Result<bool> {
             check(options.first.wrapping_add(number), options, folder.path(), &totals)?;
         }
     };
+
     let jobs = options.jobs.or(thread::available_parallelism().ok()).map_or(1, NonZeroUsize::get);
     thread::scope(|scope| {
         let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("it does not panic"))
     })?;
+
     let Totals { seeds, failed, simulated_seconds, cpu_seconds } = totals.into_inner();
     println!(
         "{seeds} seeds, {failed} failed; {simulated_seconds:.0} s simulated in {cpu_seconds:.0} s of CPU time, {:.0} times real time",

@@ -1,4 +1,4 @@
-//! What a seed decides before its history begins.
+//! The plan of a history: the parameters that its seed determines before it begins.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const HTTPS_EVERY: u64 = 13;
 /// And the multiples of this among the rest have updates of images, and reboots.
 const MAINTENANCE_EVERY: u64 = 47;
 
-/// What a history is about.
+/// The subject of a history.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scenario {
     /// Random operations that overlap with each other and with faults.
@@ -122,7 +122,7 @@ impl Plan {
         plan
     }
 
-    /// What the histories of local volumes, cluster volumes and HTTPS have in common.
+    /// Returns the base plan for the histories of local volumes, cluster volumes and HTTPS.
     fn with_storage(seed: u64) -> Plan {
         use Operation::*;
         let mut plan = Plan::with_faults(seed);
@@ -255,7 +255,7 @@ impl Plan {
         }
     }
 
-    /// The same plan with 3 managers and 5 workers, to measure speed.
+    /// Returns this plan with 3 managers and 5 workers, the reference size for measuring speed.
     #[must_use]
     pub fn with_reference_size(self) -> Plan {
         Plan { managers: 3, spare_daemons: 0, workers: 5, ..self }

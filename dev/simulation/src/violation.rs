@@ -1,4 +1,4 @@
-//! What a check of the simulation reports.
+//! The error type of the simulation's checks.
 
 use std::fmt;
 

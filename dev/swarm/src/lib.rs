@@ -32,7 +32,7 @@ pub use self::workers::{CRASHES, EXITS, MISSING, Workers, image, next_state};
 pub struct Leader {
     pub store: Store,
     pub clock: Clock,
-    /// What every Prometheus query returns.
+    /// The values that every Prometheus query returns.
     pub metric: Arc<Mutex<Vec<f64>>>,
     /// The loops of the current leadership.
     pub loops: JoinSet<()>,

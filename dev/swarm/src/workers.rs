@@ -20,7 +20,7 @@ pub const CRASHES: &str = "crashes";
 /// This image cannot be pulled.
 pub const MISSING: &str = "missing";
 
-/// What the nodes of a swarm do.
+/// The simulated behaviour of a swarm's nodes.
 pub trait Workers: Send {
     /// The next state of a task and its error text; `None` if the task stays as it is.
     fn step(&mut self, task: &Task, now: SystemTime) -> Option<(TaskState, String)>;

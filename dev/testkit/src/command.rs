@@ -8,7 +8,7 @@ pub const NO_IMAGE_LOOKUPS: [(&str, &str); 1] = [("SKEP_RESOLVE_IMAGE", "never")
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    /// It could not be started.
+    /// The program could not be started.
     #[error("cannot run {program}")]
     Run {
         /// The program.
@@ -16,7 +16,7 @@ pub enum CommandError {
         /// The cause.
         source: io::Error,
     },
-    /// It returned an error.
+    /// The program exited with an error.
     #[error("'{command}' failed: {output}")]
     Failed {
         /// The command line.

@@ -28,7 +28,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 pub struct Dashboard {
     process: Child,
     printed: BufReader<ChildStdout>,
-    /// It has a network namespace of its own.
+    /// Whether the process has a network namespace of its own.
     is_isolated: bool,
 }
 
@@ -165,7 +165,7 @@ impl Dashboard {
 
 impl Drop for Dashboard {
     fn drop(&mut self) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

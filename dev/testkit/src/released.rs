@@ -20,14 +20,14 @@ const ORDER: [&str; 7] =
     ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7", "af160687"];
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
-/// What a released version stored, and what it printed about that.
+/// The state that a released version stored, and the output of its commands about that state.
 pub struct ReleasedState {
     folder: PathBuf,
 }
 
 /// The programs of a released version.
 pub struct Release {
-    /// What it stored.
+    /// The state that the release stored.
     pub state: ReleasedState,
     programs: PathBuf,
 }

@@ -1,8 +1,8 @@
-//! What a test needs on the machine, and whether to skip it.
+//! Checks whether the machine meets a test's requirements, and whether to skip the test.
 
 use std::io::{self, Write as _};
 
-/// What is missing to run `what` as root with these programs; `None` if nothing is.
+/// Returns why `what` cannot run as root with these programs, or `None` if it can.
 pub fn missing(what: &str, programs: &[&str]) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some(format!("skipped: {what} need root"));
@@ -10,7 +10,7 @@ pub fn missing(what: &str, programs: &[&str]) -> Option<String> {
     missing_programs(what, programs)
 }
 
-/// What is missing to run `what` with these programs; `None` if nothing is.
+/// Returns why `what` cannot run with these programs, or `None` if it can.
 pub fn missing_programs(what: &str, programs: &[&str]) -> Option<String> {
     let found = |program: &str| {
         let path = std::env::var_os("PATH").unwrap_or_default();

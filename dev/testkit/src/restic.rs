@@ -36,7 +36,7 @@ pub fn damage_largest_pack(folder: &Path) {
     let pack = packs.max_by_key(|pack| pack.metadata().unwrap().len()).unwrap();
     let mut content = fs::read(&pack).unwrap();
     content[20] ^= 1;
-    // It is read-only.
+    // The pack file is read-only, so it has to be replaced.
     fs::remove_file(&pack).unwrap();
     fs::write(pack, content).unwrap();
 }

@@ -22,6 +22,7 @@ pub fn svg(comparisons: &[Comparison]) -> String {
     let text = |x: f64, y: f64, anchor: &str, text: &str| {
         format!(r#"<text x="{x:.0}" y="{y:.0}" text-anchor="{anchor}">{text}</text>"#)
     };
+
     let mut lines = vec![
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" font-family="sans-serif" font-size="12">"#
@@ -30,6 +31,7 @@ pub fn svg(comparisons: &[Comparison]) -> String {
         text(WIDTH / 2.0, 20.0, "middle", "Skep beside Docker Swarm and Nomad: ratios of medians"),
         text(x_of(MARKS[2]), height - 8.0, "middle", "times better than the peer (logarithmic)"),
     ];
+
     for mark in MARKS {
         let x = x_of(mark);
         lines.push(format!(
@@ -37,6 +39,7 @@ pub fn svg(comparisons: &[Comparison]) -> String {
         ));
         lines.push(text(x, bottom + 16.0, "middle", &mark.to_string()));
     }
+
     for (number, (work, peer, ratio)) in bars.into_iter().enumerate() {
         let (y, end) = (TOP + ROW_HEIGHT * number as f64, x_of(ratio));
         let (left, width) = (end.min(ORIGIN), (end - ORIGIN).abs());
@@ -48,5 +51,6 @@ pub fn svg(comparisons: &[Comparison]) -> String {
         ));
         lines.push(text(left + width + 5.0, y + 16.0, "start", &format!("{ratio:.1}")));
     }
+
     lines.join("\n") + "\n</svg>\n"
 }

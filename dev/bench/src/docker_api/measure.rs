@@ -27,7 +27,7 @@ const LIST_CLIENTS: usize = 2;
 pub struct Measured {
     /// The target's name.
     pub target: String,
-    /// What was measured.
+    /// The name of the load that was measured.
     pub load: &'static str,
     /// Clients that asked at the same time.
     pub clients: usize,
@@ -115,10 +115,12 @@ impl Measuring<'_> {
         forget_peak(asked)?;
         let leader = self.manager.leadership().await?;
         let cpu = cpu_time_of_all(&target.pids)?;
+
         let start = Instant::now();
         let answers = work.await.with_context(|| format!("load {load:?}"))?;
         let seconds = start.elapsed().as_secs_f64();
         let cpu = cpu_time_of_all(&target.pids)?.saturating_sub(cpu);
+
         let mut latencies_ms: Vec<f64> =
             answers.iter().map(|(took, _)| took.as_secs_f64() * 1e3).collect();
         latencies_ms.sort_by(f64::total_cmp);
@@ -167,6 +169,7 @@ async fn ask(
             Ok::<_, anyhow::Error>(answers)
         });
     }
+
     let mut all = Answers::new();
     while let Some(answers) = asking.join_next().await {
         all.extend(answers??);

@@ -69,6 +69,7 @@ impl DockerApi {
             "--nodes must be at least 1, and --tasks at least --services"
         );
         raise_open_files();
+
         let mut measured = Vec::new();
         for round in 1..=self.rounds {
             let with_users = ["audited", DISCOVERY].iter().filter(|_| self.users.is_some());
@@ -84,6 +85,7 @@ impl DockerApi {
                         }
                     }
                 };
+
                 let load = Load::plain(self.nodes, self.tasks, self.services.into(), round);
                 let clients = usize::from(self.clients);
                 let results = measure::measure(&cluster, &load, clients, self.window).await;
@@ -91,6 +93,7 @@ impl DockerApi {
                 measured.extend(results.with_context(|| format!("round {round}, target {name}"))?);
             }
         }
+
         let report = Report { measured };
         println!("{}", report.table());
         write_json(self.json.as_deref(), &report.json())

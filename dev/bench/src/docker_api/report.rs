@@ -53,6 +53,7 @@ impl Report {
             "ANSWER KiB",
             "ELECTIONS",
         ]);
+
         for line in self.lines() {
             let rate = line.per_second;
             table.add_row([
@@ -70,6 +71,7 @@ impl Report {
                 if line.is_quiet { "none" } else { "yes" }.to_owned(),
             ]);
         }
+
         for (number, column) in table.column_iter_mut().enumerate() {
             column.set_padding((0, 2));
             if number >= TEXT_COLUMNS {

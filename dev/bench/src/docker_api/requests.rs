@@ -1,4 +1,4 @@
-//! What clients ask.
+//! The requests that the benchmark's clients send.
 
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Requests {
-    /// What `docker service create` asks again and again until the service runs, without its pauses
+    /// The requests with which `docker service create` polls until the service runs, without its
+    /// pauses.
     Progress,
-    /// The same at its pace
+    /// The requests of `Progress`, with the pauses that `docker service create` makes.
     PacedProgress,
     /// All tasks
     Tasks,

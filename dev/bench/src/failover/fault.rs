@@ -1,4 +1,4 @@
-//! What happens to the leader in each round.
+//! The fault that is applied to the leader in each round.
 
 use std::{path::Path, time::Instant};
 

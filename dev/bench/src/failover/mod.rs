@@ -186,10 +186,12 @@ impl Failover {
                 elected_ms.max,
             );
         }
+
         match all {
             [only] => write_json(self.json.as_deref(), only)?,
             several => write_json(self.json.as_deref(), &several)?,
         }
+
         let usual = Duration::from_millis(if self.graceful { 300 } else { 2000 });
         let bar = self.bar.unwrap_or(usual);
         for results in all.iter().filter(|results| Some(&results.program) != self.nomad.as_ref()) {

@@ -56,7 +56,7 @@ pub struct Idle {
 struct Measured {
     target: String,
     machines: u8,
-    /// Of each machine in each window. The first machine leads.
+    /// The cost of each machine in each window. The first machine is the leader.
     costs: Vec<Cost>,
 }
 
@@ -123,6 +123,7 @@ fn report(measured: &[Measured]) -> String {
             shown(|cost| cost.engine.anonymous_mib + cost.skepd.anonymous_mib),
         ]
     };
+
     let headings = [
         "MACHINES",
         "TARGET",

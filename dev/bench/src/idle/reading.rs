@@ -24,12 +24,12 @@ pub struct Reading {
     /// CPU time also counts containerd and its shims.
     engine: Counters,
     skepd: Counters,
-    /// Of the threads of `skepd` that still exist.
+    /// The wake-ups of those threads of `skepd` that still exist.
     wake_ups: u64,
     sent_bytes: u64,
 }
 
-/// What some processes have used between two readings.
+/// The resources that a group of processes has used between two readings.
 #[derive(Serialize)]
 pub struct ProcessCost {
     pub cpu_ms_per_minute: f64,
@@ -39,7 +39,7 @@ pub struct ProcessCost {
     pub anonymous_mib: f64,
 }
 
-/// What a machine has used between two readings.
+/// The resources that a machine has used between two readings.
 #[derive(Serialize)]
 pub struct Cost {
     pub engine: ProcessCost,

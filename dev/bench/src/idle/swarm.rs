@@ -30,6 +30,7 @@ impl Swarm {
         for host in hosts.hosts() {
             host.import_busybox(IMAGE)?;
         }
+
         let (daemons, client) = match &skepd {
             Some(skepd) => {
                 let others = Vec::from_iter(machines[1..].iter().map(|other| (*other, "manager")));
@@ -40,6 +41,7 @@ impl Swarm {
                 (Vec::new(), "docker")
             }
         };
+
         for (number, replicas) in REPLICAS.into_iter().enumerate() {
             machines[0].sh(&format!(
                 "{client} service create --detach --no-resolve-image --name s{number} \
@@ -51,6 +53,7 @@ impl Swarm {
             ensure!(running == REPLICAS.iter().sum::<usize>(), "{running} containers run");
             Ok(())
         })?;
+
         if has_features {
             features::set_up(&machines)?;
         }

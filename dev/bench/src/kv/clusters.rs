@@ -148,7 +148,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
-            // It may have exited already.
+            // The process may have exited already.
             let _ = member.kill();
             let _ = member.wait();
         }

@@ -109,6 +109,7 @@ impl Kv {
             self.clients.iter().all(|clients| *clients > 0) && !self.clients.is_empty(),
             "--clients: each number must be at least 1"
         );
+
         let beside = std::env::current_exe()?.with_file_name("kv");
         let program = self.kv.clone().unwrap_or(beside);
         anyhow::ensure!(
@@ -116,6 +117,7 @@ impl Kv {
             "{} not found: build it (cargo build --release -p skep-kv), or set --kv",
             program.display()
         );
+
         let folder = match &self.dir {
             Some(dir) => tempfile::tempdir_in(dir),
             None => tempfile::tempdir(),
@@ -130,6 +132,7 @@ impl Kv {
         if !self.no_gateway {
             targets.push(Target { name: "etcd-json", protocol: Protocol::Gateway, cluster: &etcd });
         }
+
         let mut measured = Vec::new();
         for target in &targets {
             self.load(target, Operation::Put, WARM_UP_CLIENTS, WARM_UP).await?;
@@ -151,6 +154,7 @@ impl Kv {
                 }
             }
         }
+
         println!("{}", report::table(&measured));
         Ok(())
     }
@@ -168,6 +172,7 @@ impl Kv {
         for _ in 0..clients {
             connected.push(Client::connect(target.protocol, &leader).await?);
         }
+
         let pids = target.cluster.pids();
         let (members_before, own_before) = (cpu_time_of_all(&pids)?, cpu_time(process::id())?);
         let start = Instant::now();
@@ -187,6 +192,7 @@ impl Kv {
         let elapsed = start.elapsed();
         let own = cpu_time(process::id())?.saturating_sub(own_before);
         let members = cpu_time_of_all(&pids)?.saturating_sub(members_before);
+
         took_ms.sort_by(f64::total_cmp);
         let each = |time: Duration| time.as_secs_f64() * 1e6 / took_ms.len() as f64;
         Ok(Measured {

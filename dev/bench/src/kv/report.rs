@@ -34,6 +34,7 @@ pub fn table(measured: &[Measured]) -> Table {
         "RATIO",
         "CLIENT'S CPU µs",
     ]);
+
     let mut seen = Vec::new();
     for one in measured {
         let line = (one.operation, one.clients, one.target);
@@ -41,6 +42,7 @@ pub fn table(measured: &[Measured]) -> Table {
             continue;
         }
         seen.push(line);
+
         let rounds = of(measured, one.operation, one.clients, one.target);
         let baseline = of(measured, one.operation, one.clients, BASELINE);
         let median = |of: &[&Measured], value: fn(&Measured) -> f64| {
@@ -52,6 +54,7 @@ pub fn table(measured: &[Measured]) -> Table {
         };
         let Some(rate) = Summary::of(rounds.iter().map(|m| m.per_second)) else { continue };
         let number = |value: fn(&Measured) -> f64| median(&rounds, value).unwrap_or_default();
+
         table.add_row([
             format!("{:?}", one.operation).to_lowercase(),
             one.clients.to_string(),
@@ -66,6 +69,7 @@ pub fn table(measured: &[Measured]) -> Table {
             format!("{:.0}", number(|m| m.driver_cpu_us)),
         ]);
     }
+
     for column in table.column_iter_mut().skip(3) {
         column.set_cell_alignment(CellAlignment::Right);
     }

@@ -1,4 +1,4 @@
-//! What open dashboards cost the leader while tasks start.
+//! Measures the load that open dashboards put on the leader while tasks start.
 
 use std::{
     io::{self, BufRead as _},

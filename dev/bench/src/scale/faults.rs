@@ -64,14 +64,14 @@ impl FromStr for Freeze {
     }
 }
 
-/// What followed from the faults.
+/// The measured effects of the faults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FaultResult {
     /// Whether the leader was killed.
     pub leader_killed: bool,
     /// Time from the kill until every worker had a session with another leader.
     pub registered_seconds: Option<f64>,
-    /// The same until each had its assignments from that leader.
+    /// Time from the kill until every worker had its assignments from the new leader.
     pub assigned_seconds: Option<f64>,
     /// Workers that had to connect again for it.
     pub reconnected: usize,
@@ -80,9 +80,9 @@ pub struct FaultResult {
     pub steps: [Option<Summary>; 3],
     /// Workers that were frozen.
     pub frozen: usize,
-    /// Of these, marked as unknown.
+    /// Frozen workers that were marked as unknown.
     pub frozen_unknown: usize,
-    /// Of these, marked as down.
+    /// Frozen workers that were marked as down.
     pub frozen_down: usize,
     /// Tasks that were started on another worker instead of a frozen one.
     pub moved: usize,

@@ -1,4 +1,4 @@
-//! What workers without tasks cost the managers.
+//! Measures the load that workers without tasks put on the managers.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ pub struct Idle {
     pub workers_cpu_seconds: f64,
     /// Resident memory of the leader at the end.
     pub leader_bytes: u64,
-    /// The same before the workers joined.
+    /// Resident memory of the leader before the workers joined.
     pub leader_bytes_before: u64,
 }
 
@@ -86,6 +86,7 @@ pub fn table(measured: &[Idle]) -> String {
         "MANAGERS' µs EACH",
         "WORKERS' µs EACH",
     ]);
+
     for idle in measured {
         let each = |cpu_seconds: f64| cpu_seconds * 1e6 / idle.heartbeats.max(1) as f64;
         let grown = idle.leader_bytes.saturating_sub(idle.leader_bytes_before) as f64;
@@ -103,6 +104,7 @@ pub fn table(measured: &[Idle]) -> String {
             format!("{:.0}", each(idle.workers_cpu_seconds)),
         ]);
     }
+
     align(&mut table, Some(0));
     table.trim_fmt()
 }

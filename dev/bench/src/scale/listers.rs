@@ -16,7 +16,7 @@ use crate::http::Client;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What the clients got.
+/// Counts of the responses that the listing clients received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Lists {
     /// Whole lists.

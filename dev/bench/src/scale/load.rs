@@ -44,7 +44,7 @@ pub struct Load {
     pub networks: usize,
     /// Script of the simulated tasks.
     pub script: String,
-    /// What happens to the cluster.
+    /// The faults to inject into the cluster.
     pub faults: Faults,
     /// How long the nodes are watched after all tasks run.
     pub observe: Duration,

@@ -94,7 +94,7 @@ pub async fn measure(cluster: &mut Cluster, load: &Load) -> anyhow::Result<Measu
     Ok(measured)
 }
 
-/// What is needed after all tasks run.
+/// The state that the measurement still needs once all tasks are running.
 struct Aftermath<'m> {
     control: &'m mut ControlClient<Channel>,
     workers: &'m mut WorkerProcesses,

@@ -25,9 +25,9 @@ pub struct Measured {
     pub lost_nodes: usize,
     /// Tasks that were started, without a fault, for a slot that already had one.
     pub started_twice: usize,
-    /// What followed from the faults, if there were any.
+    /// The effects of the faults, if there were any.
     pub faults: Option<FaultResult>,
-    /// What the clients of `--listers` got.
+    /// The responses that the clients of `--listers` received.
     pub lists: Lists,
     /// Time until all workers had joined and had a session.
     pub joined_seconds: f64,
@@ -35,9 +35,9 @@ pub struct Measured {
     pub created_seconds: f64,
     /// Time from the first call until a manager accepted the report that the first task runs.
     pub first_seconds: f64,
-    /// The same for half of the tasks.
+    /// Time from the first call until the managers had accepted that half of the tasks run.
     pub p50_seconds: f64,
-    /// The same for 99 % of the tasks.
+    /// Time from the first call until the managers had accepted that 99 % of the tasks run.
     pub p99_seconds: f64,
     /// Time from the first call until the managers showed all tasks as RUNNING, or the timeout.
     pub all_seconds: f64,
@@ -94,7 +94,8 @@ impl Measured {
         )
     }
 
-    /// What must never happen and did, in words.
+    /// Describes the things that happened in this measurement but must never happen, if there were
+    /// any.
     pub fn failure(&self) -> Option<String> {
         let unsettled = self.faults.as_ref().is_some_and(|faults| faults.settled_seconds.is_none());
         let mut found = Vec::new();

@@ -164,6 +164,7 @@ impl Scale {
                 measured.push(result);
             }
         }
+
         let report = Report { measured };
         println!("{}", report.table());
         if let Some(faults) = report.faults() {
@@ -176,6 +177,7 @@ impl Scale {
         if let Some(path) = &self.plot {
             write(path, &plot::svg(&report.measured))?;
         }
+
         let failures: Vec<String> = report.measured.iter().filter_map(Measured::failure).collect();
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n"));
         Ok(())

@@ -1,5 +1,5 @@
-//! What the simulated workers experience: registrations, heartbeats, the tasks that they are given,
-//! and when managers accept that a task runs.
+//! Records the events of the simulated workers: registrations, heartbeats, the tasks that they are
+//! assigned, and when managers accept that a task runs.
 
 use std::{
     collections::HashMap,
@@ -23,11 +23,12 @@ use super::moves::GivenTask;
 /// The steps in which a worker comes to a leader.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum Step {
-    /// It has opened a connection and a session. Not needed if its session is resumed.
+    /// The worker has opened a connection and a session. It skips this step if its session is
+    /// resumed.
     Connected,
-    /// It has a message in its session.
+    /// The worker has received a message in its session.
     InSession,
-    /// It has a complete set of assignments.
+    /// The worker has received a complete set of assignments.
     Assigned,
 }
 

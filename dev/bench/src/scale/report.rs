@@ -65,6 +65,7 @@ impl Report {
             "WORKERS' CPU µs",
             "PEAK MiB",
         ]);
+
         for line in self.lines() {
             let of = |summary: Summary, digits: usize| format!("{:.*}", digits, summary.median);
             let more = if line.complete { "" } else { " (not all)" };
@@ -86,11 +87,13 @@ impl Report {
                 of(line.peak_mib, 1),
             ]);
         }
+
         align(&mut table, Some(TARGET_COLUMN));
         table.trim_fmt()
     }
 
-    /// What followed from the faults of each measurement; `None` if there were none.
+    /// Returns a table of the effects of the faults in each measurement, or `None` if there were no
+    /// faults.
     pub fn faults(&self) -> Option<String> {
         let mut table = Table::new();
         table.load_style(presets::NOTHING).set_header([
@@ -109,6 +112,7 @@ impl Report {
             "IN SESSION",
             "ASSIGNED",
         ]);
+
         let seconds = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.1}"));
         for measured in &self.measured {
             let Some(faults) = &measured.faults else { continue };
@@ -131,6 +135,7 @@ impl Report {
                 assigned,
             ]);
         }
+
         align(&mut table, None);
         (table.row_count() > 0).then(|| table.trim_fmt())
     }

@@ -53,7 +53,7 @@ docker events --since $began --until $EPOCHREALTIME --filter type=container \
   --format '{{.TimeNano}}e-9 event {{.Action}} {{.Actor.Attributes.name}}' | awk '/web/'
 "#;
 
-/// Who asks for the page.
+/// The client that requests the page.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Visitor {
     /// The machine, at the published port.

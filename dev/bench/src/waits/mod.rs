@@ -78,6 +78,7 @@ impl Waits {
             targets.push((name, Some(program.canonicalize()?)));
         }
         targets.extend((!self.no_docker).then(|| ("docker".to_owned(), None)));
+
         let mut results = Results::default();
         for round in 1..=self.rounds {
             for (name, skepd) in &targets {
@@ -85,6 +86,7 @@ impl Waits {
                     .with_context(|| format!("round {round}, target {name}"))?;
             }
         }
+
         let row = |event: &str, target: &str| {
             let rounds =
                 results.measurements.iter().filter(|m| m.event == event && m.target == target);
@@ -116,6 +118,7 @@ impl Waits {
                 rows
             )
         );
+
         let row = |update: &str, target: &str| {
             let rounds =
                 results.downtimes.iter().filter(|m| m.update == update && m.target == target);
@@ -125,6 +128,7 @@ impl Waits {
             .iter()
             .flat_map(|(update, _)| targets.iter().map(|(name, _)| row(update, name)));
         println!("\n{}", table(["UPDATE OF ONE REPLICA", "TARGET", "DOWNTIME, S"], rows));
+
         write_json(self.json.as_deref(), &serde_json::to_value(results)?)
     }
 }

@@ -116,7 +116,8 @@ impl<'s> Swarm<'s> {
         self.wait_since(start, Some("RUNNING->FAILED"))
     }
 
-    /// The same for a further service with a pinned volume, whose data is checked before each task.
+    /// Like `crash`, but for an additional service with a pinned volume, whose data is checked
+    /// before each task starts.
     pub fn crash_sticky_task(&mut self) -> anyhow::Result<Wait> {
         let last = self.hosts.len() - 1;
         let create = format!(

@@ -176,9 +176,11 @@ impl Writes {
             kind: self.object,
             payload_bytes: self.payload,
         };
+
         for (target, managers) in targets.iter().zip(managers) {
             load(target, managers).run(WARM_UP_WRITERS, WARM_UP).await?;
         }
+
         let mut measured = Vec::new();
         for round in 1..=self.rounds {
             for writers in &self.writers {

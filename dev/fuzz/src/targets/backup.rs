@@ -18,7 +18,7 @@ pub fn run(input: &[u8]) -> bool {
     }
 }
 
-/// What can be restored can be backed up and restored again.
+/// Checks that a backup that can be restored can also be backed up and restored again.
 fn restore(facts: &BackupFacts, content: &[u8]) -> bool {
     let store = Store::system();
     let Some(members) = decode(facts, content).ok().and_then(|_| store.restore(1, content).ok())

@@ -6,7 +6,8 @@ use skep_compose::{Project, Source, load};
 
 use crate::scratch;
 
-/// What `skep stack config` prints can be read again, and deploys the same.
+/// Checks that the output of `skep stack config` can be read again, and results in the same
+/// deployment.
 pub fn run(input: &[u8]) -> bool {
     let folder = scratch::folder();
     let read = |text: &[u8]| -> Result<Project, skep_compose::Error> {

@@ -127,6 +127,7 @@ impl Observer {
         }
         let is_late = record.job_ran_at.is_some_and(|at| at + JOB_INTERVAL * 3 / 2 < now);
         record.facts.set(Fact::Short(Service::Job), is_late, now);
+
         let visited_at = |service| {
             record.views.iter().filter_map(|view| view.visited_at.get(&service)).min().copied()
         };
@@ -135,6 +136,7 @@ impl Observer {
             (Service::Blog, visited_at(Service::Blog)),
             (Service::Database, record.last_write.map(|(at, _)| at)),
         ];
+
         for (service, at) in last_answers {
             let name = service.name();
             let Some(began_at) = at.filter(|at| *at + OUTAGE_MAX < now) else {

@@ -29,7 +29,7 @@ impl Operator<'_, '_> {
         let views = self.observer.record.lock().views.clone();
         for (machine, view) in self.machines.iter().zip(&views) {
             for container in view.running(Service::Blog) {
-                // It may have stopped since it was listed.
+                // The container may have stopped since it was listed.
                 if let Err(error) = machine.host.docker(&["kill", container]) {
                     journal.note(error);
                 }

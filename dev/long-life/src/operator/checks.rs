@@ -122,7 +122,7 @@ impl Operator<'_, '_> {
     /// Rule 1: no acknowledged row is missing.
     pub(super) fn check_rows(&self) {
         let (deadline, journal) = (Instant::now() + READ_TIMEOUT, &self.observer.journal);
-        // That the database does not serve is a violation of its own.
+        // A database that does not serve is reported as a separate violation.
         while self.census.tasks[&Service::Database] > 0 && Instant::now() < deadline {
             let record = self.observer.record.lock();
             let (acknowledged, last_write) = (record.rows.clone(), record.last_write);
@@ -169,6 +169,7 @@ impl Operator<'_, '_> {
     pub(super) fn check_messages(&mut self) -> usize {
         let journal = &self.observer.journal;
         let (violations, mut record) = (journal.violations(), self.observer.record.lock());
+
         for message in &record.messages[self.judged_messages..] {
             for item in list(&message.body, "began") {
                 let (id, at) = (text(item, "id"), clock(message.received_at));
@@ -182,6 +183,7 @@ impl Operator<'_, '_> {
             }
         }
         self.judged_messages = record.messages.len();
+
         for outage in std::mem::take(&mut record.outages) {
             match outages::report(outage, &record, SystemTime::now()) {
                 Report::Message => journal.count("outages with a message"),
@@ -193,6 +195,7 @@ impl Operator<'_, '_> {
                 }
             }
         }
+
         let pending = record.outages.len();
         drop(record);
         if journal.violations() > violations {

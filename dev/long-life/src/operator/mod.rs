@@ -39,7 +39,7 @@ pub struct Operator<'a, 'm> {
     heal_timeout: Duration,
     round: u64,
     judged_messages: usize,
-    /// What served at the last count.
+    /// The tasks that were serving at the last count.
     census: Census,
 }
 
@@ -139,7 +139,7 @@ impl<'a, 'm> Operator<'a, 'm> {
         Ok(())
     }
 
-    /// What should serve after an operation.
+    /// Returns the tasks that should be serving after an operation.
     fn expected_after(&self, operation: Operation, has_succeeded: bool) -> Census {
         let mut expected = self.census.clone();
         match operation {

@@ -68,6 +68,7 @@ impl<'m> Operator<'_, 'm> {
             }
             Operation::Backup => format!("backup run {WAIT}"),
         };
+
         let machine = self.manager(targets);
         self.observer.journal.note(format!("{name}: skep {arguments}, on {}", machine.name()));
         machine.spawn_skep(&arguments)

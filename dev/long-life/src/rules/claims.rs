@@ -265,6 +265,7 @@ mod tests {
             machines: vec![("a".into(), "node-1".into()), ("b".into(), "node-2".into())],
             services: vec![("web".into(), Service::Web), ("db".into(), Service::Database)],
         };
+
         for (id, objects, seconds, expected) in [
             ("node-down", &["a"][..], 150, Verdict::True),
             ("node-down", &["a"], 250, Verdict::True),

@@ -22,7 +22,7 @@ pub fn packages<const N: usize>(formats: [&str; N]) -> (TempDir, [PathBuf; N]) {
     for name in ["skepd", "skep"] {
         let program = built.join(name);
         assert!(program.is_file(), "{} is not built: test the workspace", program.display());
-        // What debuggers need is most of them here.
+        // Debug information makes up most of the size of these builds.
         run(Command::new("strip").arg(program).arg("-o").arg(programs.join(name))).unwrap();
     }
     let out = folder.path().join("out");

@@ -8,7 +8,8 @@ use crate::{
 };
 
 const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
-/// It writes a line when it has had its 30 s.
+/// A command that creates a service which needs 30 s to stop, and writes a line if it is given that
+/// time.
 const DATABASE: &str = "skep service create --no-resolve-image --name db --stop-grace-period 90s \
     --mount src=data,dst=/data 127.0.0.1:1/test \
     sh -c 'trap \"sleep 30; echo flushed >> /data/log; sync; exit\" TERM; touch /data/log; sleep 99999 & wait'";

@@ -102,6 +102,7 @@ fn spec(rng: &mut StdRng, name: &str, data: &[&str], mut all: Vec<(&str, String)
     all.push((labels::STACK, name.split('_').next().unwrap_or_default().into()));
     all.push((labels::VOLUME_BACKUP_TIMEOUT, "10000h".into()));
     all.extend(rng.random_bool(0.3).then(|| (labels::VOLUME_BACKUP_DRILL, "0 13 * * 3".into())));
+
     let mount = |name: &&str| {
         let source = place(name);
         let is_path = source.starts_with('/');
@@ -116,6 +117,7 @@ fn spec(rng: &mut StdRng, name: &str, data: &[&str], mut all: Vec<(&str, String)
     };
     let mounts = data.iter().map(mount).collect();
     let container = ContainerSpec { image: "image".into(), mounts, ..Default::default() };
+
     let labels = all.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     ServiceSpec {
         annotations: Some(Annotations { name: name.into(), labels, ..Default::default() }),

@@ -1,4 +1,4 @@
-//! What goes wrong in a history of backups, and what the operator does.
+//! The faults and the operator's actions in a simulated history of backups.
 
 use std::time::Duration;
 

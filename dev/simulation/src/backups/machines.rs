@@ -21,13 +21,13 @@ use super::{
     storage::{Content, Storage},
 };
 
-/// What the command of the dump does.
+/// The behaviour of the dump command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dump {
     #[default]
     Works,
     Fails,
-    /// It prints a few bytes, and exits with 0.
+    /// The command prints only a few bytes, but exits with 0.
     FailsUnnoticed,
     Hangs,
 }

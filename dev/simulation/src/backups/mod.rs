@@ -89,12 +89,14 @@ impl History {
         }
         let is_faultless = faults.is_empty();
         timeline::record("plan", format_args!("{applications:?} {faults:?}"));
+
         for spec in specs {
             let id = spec_name(&spec).replace('_', "");
             let created = production.store().update(|tx| services::insert(tx, id, &spec)).await;
             created.map_err(Violation::new)?;
             sleep(4 * TICK).await;
         }
+
         let access = ResticAccess {
             url: "/backups".into(),
             password: "secret".into(),
@@ -102,6 +104,7 @@ impl History {
         };
         let request = AddRepositoryRequest { access: Some(access), ..Default::default() };
         production.backups.add(request).await.map_err(Violation::new)?;
+
         let newest_good = vec![0; applications.len()];
         let mut history = History {
             rng,

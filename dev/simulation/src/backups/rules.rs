@@ -1,4 +1,5 @@
-//! What must hold for the user of backups. The truth is what the storage and the tasks have.
+//! The invariants that a user of backups relies on. They are checked against the real contents of
+//! the storage and the tasks.
 
 use skep_proto::skep::{
     Backup, BackupStatus, ListBackupsRequest, LocalData, RestoreBackupsRequest, backup,
@@ -16,7 +17,8 @@ use crate::Violation;
 /// Two due times of the schedule, and the time that a run takes.
 const AGE_SECONDS_MAX: i64 = 2 * DAY + HOUR;
 const HOURLY_AGE_SECONDS_MAX: i64 = 3 * HOUR;
-/// What the default retention keeps within 15 days, and the backups of one day since the cleanup.
+/// The number of backups that the default retention keeps within 15 days, plus the backups of one
+/// day since the last cleanup.
 const HOURLY_BACKUPS_MAX: usize = 24 + 7 + 4 + 2 + 25;
 
 impl History {
@@ -26,6 +28,7 @@ impl History {
         if self.storage().state().is_down {
             return Ok(());
         }
+
         let statuses = self.statuses()?;
         let data = self.production.backups.local_data().await.map_err(Violation::new)?;
         for application in &self.applications {
@@ -36,6 +39,7 @@ impl History {
             let stored = chosen.iter().flatten().filter_map(|backup| state.find(&backup.id));
             let stored = Vec::from_iter(stored);
             let contents = Vec::from_iter(stored.iter().map(|stored| stored.content));
+
             if contents.iter().any(|content| content.line != Line::Production) {
                 return Err(violation!(
                     "whole: a restore of {names:?} takes the data of the clone"
@@ -52,6 +56,7 @@ impl History {
                     "whole: {names:?} has a backup, but its restore gives {chosen:?}"
                 ));
             }
+
             let age_max =
                 if application.is_hourly { HOURLY_AGE_SECONDS_MAX } else { AGE_SECONDS_MAX };
             let is_good = |(stored, name): (&&Stored, &&str)| {
@@ -67,7 +72,8 @@ impl History {
         Ok(())
     }
 
-    /// What `skep volume restore` would take, in the order of the application's names.
+    /// Returns the backups that `skep volume restore` would choose, in the order of the
+    /// application's names.
     async fn chosen_backups(&self, application: &Application) -> skep_volumes::Result<Vec<Backup>> {
         let backups = &self.production.backups;
         if !application.is_stopped {
@@ -227,6 +233,7 @@ pub fn newest_good(application: &Application, state: &State) -> i64 {
         let attempt = tag(stored, "attempt=");
         receipts.iter().find(|receipt| tag(receipt, "attempt=") == attempt).copied()
     };
+
     let is_good = |stored: &&&Stored| {
         let Some(confirmed) = receipt(stored).filter(|_| !stored.content.is_broken) else {
             return false;
@@ -242,6 +249,7 @@ pub fn newest_good(application: &Application, state: &State) -> i64 {
         wanted.is_some_and(|wanted| parts >= wanted)
             && (!application.is_stopped || application.names.iter().all(is_stored))
     };
+
     let first = place(application.names[0]);
     let newest_first = own.iter().rev().filter(|stored| stored.data_of == first);
     newest_first.filter(is_good).map(|stored| stored.content.moment).next().unwrap_or(0)

@@ -24,7 +24,7 @@ pub enum Line {
     Clone,
 }
 
-/// What a volume, a host path or a dump has.
+/// The content of a volume, a host path or a dump.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Content {
     pub line: Line,

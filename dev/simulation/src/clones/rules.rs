@@ -1,4 +1,4 @@
-//! What must hold while two machines have one identity.
+//! The invariants that must hold while two machines have the same identity.
 //!
 //! - `undisturbed`: a machine that has the identity and keeps answering loses neither a task, nor
 //!   its session, nor its place in the raft group.
@@ -86,7 +86,7 @@ pub struct Holder {
     host: HostId,
     tasks: BTreeSet<TaskId>,
     seat: Option<(u64, String)>,
-    /// What the other machine ran then. It may only stop them.
+    /// The tasks that the other machine ran at that time. It may stop them, but not start others.
     others_tasks: BTreeSet<TaskId>,
 }
 

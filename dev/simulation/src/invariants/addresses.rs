@@ -24,6 +24,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
     for node in tables.all::<Node>() {
         claims.extend(addresses(&node.attachments).map(|claim| (claim, &*node.id)));
     }
+
     for service in tables.all::<Service>() {
         let endpoint = service.endpoint.as_deref();
         let virtual_ips = endpoint.into_iter().flat_map(|endpoint| &endpoint.virtual_ips);
@@ -32,6 +33,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
             .chain(ports(endpoint, PublishMode::Ingress).map(Claim::IngressPort));
         claims.extend(all.map(|claim| (claim, &*service.id)));
     }
+
     for task in tables.all::<Task>().filter(|task| !has_ended(task)) {
         claims.extend(addresses(&task.networks).map(|claim| (claim, &*task.id)));
         if is_wanted(task)
@@ -44,6 +46,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
             );
         }
     }
+
     let mut owners = BTreeMap::new();
     for (claim, owner) in &claims {
         if let Some(other) = owners.insert(claim, owner) {

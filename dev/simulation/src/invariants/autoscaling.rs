@@ -32,6 +32,7 @@ impl Autoscaling {
                 "autoscale",
                 format_args!("{} from {from} to {to}", if to > from { "up" } else { "down" }),
             );
+
             let last = skep_records::autoscaling::get(change.new, &new.id)
                 .expect("the simulation stores only readable records")
                 .decisions

@@ -1,4 +1,4 @@
-//! What a step has committed, and the words for it.
+//! The changes that one step of the simulation has committed, and their descriptions.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -129,6 +129,7 @@ fn describe_service(service: &Service) -> String {
     let task = task_spec(service).cloned().unwrap_or_default();
     let script =
         container(Some(&task)).and_then(|container| container.labels.values().next().cloned());
+
     let mut words = vec![format!("{} {:?}", image(Some(&task)), script.unwrap_or_default())];
     words.extend(spec.mode.map(|mode| format!("{mode:?}")));
     words.extend(spec.update.map(|update| {
@@ -162,5 +163,6 @@ fn describe_service(service: &Service) -> String {
             .map(|run| format!("iteration {}", run.index)),
     );
     words.extend(service.update_status.as_ref().map(|status| status.message.clone()));
+
     format!("service {}: {}", service.name().unwrap_or_default(), words.join(", "))
 }

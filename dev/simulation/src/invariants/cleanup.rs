@@ -21,6 +21,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
     if tables.count::<Volume>() + world.plugin.storage.state().disks.len() > 0 {
         return Err(violation!("a cluster volume is left"));
     }
+
     let mut kinds = tables.all::<Resource>().map(|resource| resource.kind.as_str());
     if let Some(kind) = kinds.find(|kind| {
         [
@@ -35,6 +36,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
     }) {
         return Err(violation!("an object of the kind {kind} is left"));
     }
+
     for node in tables.all::<Node>() {
         let mut networks =
             node.attachments.iter().filter_map(|attachment| attachment.network.as_ref());
@@ -48,6 +50,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
             ));
         }
     }
+
     match world
         .workers()
         .find(|(_, worker)| !(worker.node().tasks().is_empty() && worker.node().held().is_empty()))

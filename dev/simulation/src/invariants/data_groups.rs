@@ -30,6 +30,7 @@ impl DataGroups {
             let Some(task) = new.filter(is_assigned).filter(|task| is_member(task)) else {
                 continue;
             };
+
             let stays = |other: &&Task| {
                 is_wanted(other)
                     && is_on_worker(other)
@@ -39,6 +40,7 @@ impl DataGroups {
             let others = change.new.all::<Task>().map(|other| &**other);
             let others = others.filter(|other| is_member(other) && other.id != task.id);
             let nodes = Vec::from_iter(others.filter(stays).map(|other| &other.node_id));
+
             let has_left = self.files.as_ref().is_some_and(|node| *node != task.node_id);
             if has_left && !was_released(ledger)
                 || !nodes.is_empty() && !nodes.contains(&&task.node_id)
@@ -46,6 +48,7 @@ impl DataGroups {
                 let task = describe_task(change.new, task);
                 return Err(violation!("{task} is apart from the files of its group"));
             }
+
             if label(task, STICKY) == Some("true") {
                 self.files = Some(task.node_id.clone());
             }

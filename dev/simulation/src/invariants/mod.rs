@@ -1,4 +1,5 @@
-//! What must hold in every history. Each invariant is a file, and a violation begins with its name.
+//! The invariants that must hold in every history. Each has its own file, and the message of a
+//! violation begins with the invariant's name.
 //!
 //! They state the rules in their own words, and use none of the product's decisions.
 

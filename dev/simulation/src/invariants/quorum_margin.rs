@@ -27,12 +27,16 @@ impl QuorumMargin {
             return Ok(());
         }
         self.next_check = world.now() + CHECK_INTERVAL;
+
         let before = std::mem::take(&mut self.useless_since);
         for leader in world.daemons().filter(|machine| machine.is_running()) {
             let Some(status) = leader.manager().map(|manager| manager.raft().status()) else {
                 continue;
             };
             let Some(claimed) = status.tolerated_failures() else { continue };
+
+            // A voter with a fault still counts as useful until the leader can have noticed the
+            // fault.
             let mut useful = 0;
             for member in status.members.voters() {
                 let runs_member = |machine: &&Machine| {
@@ -53,6 +57,7 @@ impl QuorumMargin {
                 self.useless_since.insert(key, (status.term, since));
                 useful += usize::from(world.now() < since + noticed_after);
             }
+
             let voters = status.members.voters().count();
             if claimed > useful.saturating_sub(voters / 2 + 1) {
                 let name = &leader.host.name;

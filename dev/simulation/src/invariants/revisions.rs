@@ -16,6 +16,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
         let [before, after] = [change.old, change.new].map(|tables| {
             list(tables, &new.id).expect("the simulation stores only readable records")
         });
+
         let last_worked =
             |all: &[ServiceRevision]| all.iter().rfind(|one| one.has_worked).map(|one| one.number);
         let has_old_task = |one: &ServiceRevision| {
@@ -26,6 +27,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
         };
         let unforced =
             |service| task_spec(service).map(|spec| TaskSpec { force_update: 0, ..spec.clone() });
+
         let wrong = if unforced(old) != unforced(new) && !after.iter().any(has_old_task) {
             "its last spec is no revision"
         } else if after.last().is_some_and(|last| unscaled(&last.spec) == unscaled(&new.spec)) {

@@ -44,11 +44,13 @@ impl Volumes {
             });
             self.running.extend(running.iter().map(|(task, _)| task.id));
             disk.set_in_use(!running.is_empty());
+
             let names = running.iter().map(|(task, _)| &task.service_name);
             let databases = BTreeSet::from_iter(names.filter(|name| name.starts_with(STACK)));
             if databases.len() > 1 {
                 return Err(violation!("{databases:?} overwrite each other's data"));
             }
+
             let Some((task, _)) = running.first() else { continue };
             let found = disk.write(self.writes + 1);
             if found != self.writes && !ledger.has_unpinned {
@@ -69,6 +71,7 @@ impl Volumes {
             }
             self.writes += 1;
         }
+
         self.ignored.extend(ran.difference(&self.running));
         Ok(())
     }

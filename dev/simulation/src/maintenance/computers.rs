@@ -1,5 +1,5 @@
-//! What reboots as one: a worker, and the manager's daemon that is paired with it, if there is one.
-//! Each needs one reboot.
+//! A computer is the unit that reboots: a worker, and the manager's daemon that is paired with it,
+//! if there is one. Each computer needs one reboot.
 
 use std::{
     future::pending,
@@ -34,12 +34,12 @@ const LONG_REBOOT: Duration = Duration::from_secs(660);
 
 pub struct Computer {
     pub name: String,
-    /// That of the worker.
+    /// The node ID of the worker.
     pub node_id: String,
     pub worker: HostId,
     pub daemon: Option<HostId>,
     pub reboots: u64,
-    /// That of its last report.
+    /// The run ID in the computer's last report.
     pub run_id: u64,
     /// The end of its last reboot.
     pub off_until: Duration,
@@ -101,6 +101,7 @@ impl Computer {
         if !machine.is_started || self.reporting.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
+
         let run_id = world.now().as_millis() as u64;
         self.run_id = run_id;
         let report = NodeReport {
@@ -114,6 +115,7 @@ impl Computer {
             }),
             ..Default::default()
         };
+
         let ((sender, reports), has_command) = (watch::channel(report), self.has_command.clone());
         let answer: link::Answer = Arc::new(move |command: NodeCommand, _, channel| {
             let is_reboot = command.machine.is_some_and(|command| command.run_id == run_id);
@@ -132,6 +134,7 @@ impl Computer {
             }
             _ => return,
         };
+
         let repeat = async move {
             loop {
                 sleep(REPORT_INTERVAL).await;

@@ -33,13 +33,13 @@ use crate::{
 
 const WEB: &str = "shop_web";
 const DATABASE: &str = "shop_db";
-/// It is in no stack.
+/// A service that is in no stack.
 const CACHE: &str = "cache";
 const SERVICES: [&str; 3] = [WEB, DATABASE, CACHE];
 const ALWAYS: &str = "* * * * *";
 const TICK: Duration = Duration::from_millis(100);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// It covers a machine that returns too late, and the next round.
+/// Long enough for a machine that returns too late, and for the next round of reboots.
 const END_TIMEOUT: Duration = Duration::from_secs(1800);
 
 struct History<'s> {

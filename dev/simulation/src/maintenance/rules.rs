@@ -1,4 +1,5 @@
-//! What the user of updates and reboots expects. It is checked against what the machines do.
+//! The user's expectations of image updates and reboots. They are checked against what the machines
+//! really do.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

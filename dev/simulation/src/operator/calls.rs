@@ -150,6 +150,7 @@ impl Request {
         let mut control = ControlClient::new(channel.clone());
         let mut workloads = WorkloadsClient::new(channel.clone());
         let mut volumes = LocalVolumesClient::new(channel.clone());
+
         match self {
             Request::MoveVolumes(request) => {
                 volumes.move_volumes(request).await?;

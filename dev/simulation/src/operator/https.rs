@@ -77,7 +77,8 @@ pub fn random_call(world: &World, rng: &mut StdRng) -> Option<Call> {
     Some(renew(ca, &records(tables).choose(rng)?.name))
 }
 
-/// It avoids one zone, so that some nodes never get the keys.
+/// Returns a call that creates the proxy service. The proxy avoids one zone, so that some nodes
+/// never get the keys.
 fn enable_proxy(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
     let mut spec = attached(PROXY, Mode::Global(GlobalService {}), tables, rng)?;
     specs::container_of(&mut spec).mounts.push(Mount {

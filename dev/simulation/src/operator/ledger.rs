@@ -1,4 +1,4 @@
-//! What the managers have acknowledged to the operator.
+//! The record of the changes that the managers have acknowledged to the operator.
 
 use std::collections::BTreeSet;
 

@@ -33,7 +33,7 @@ use crate::{
 struct Backup {
     facts: BackupFacts,
     content: Bytes,
-    /// What was acknowledged when it began.
+    /// The changes that had been acknowledged when the backup began.
     ledger: Ledger,
 }
 
@@ -208,6 +208,7 @@ impl Members {
         if world.restores() > 0 {
             return None;
         }
+
         if let Some(backup) = &*self.backup.lock() {
             timeline::record("operator", "reinstall all daemons");
             self.wiped_nodes.extend(self.known_nodes.iter().cloned());
@@ -215,6 +216,7 @@ impl Members {
             ledger.lock().restore(&backup.ledger);
             return Some(());
         }
+
         let (machine, manager) = world
             .daemons()
             .filter_map(|machine| Some((machine, machine.manager()?)))

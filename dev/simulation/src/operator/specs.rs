@@ -53,6 +53,7 @@ pub fn random_service(name: &str, tables: &Tables, rng: &mut StdRng) -> ServiceS
         _ => (replicated(rng.random_range(1..=4)), pick(rng, &WORKING_SCRIPTS)),
     };
     let mut spec = service(name, mode, script);
+
     let task = spec.task.as_mut().expect("it was just set");
     if rng.random() {
         let network = tables.find_one::<Network>(By::Name(NETWORK.into()));
@@ -70,6 +71,7 @@ pub fn random_service(name: &str, tables: &Tables, rng: &mut StdRng) -> ServiceS
             Resources { memory_bytes: pick(rng, &[1 << 30, 3 << 29]), ..Default::default() };
         task.resources.get_or_insert_default().reservations = Some(reserved);
     }
+
     choose_secret(&mut spec, tables, rng);
     if rng.random_bool(0.3) {
         let (mode, published_port) = pick(
@@ -84,6 +86,7 @@ pub fn random_service(name: &str, tables: &Tables, rng: &mut StdRng) -> ServiceS
         };
         spec.endpoint.get_or_insert_default().ports.push(port);
     }
+
     if script != JOB_SCRIPT {
         let update = random_update(rng);
         let rollback = UpdateConfig { failure_action: FailureAction::Pause.into(), ..update };

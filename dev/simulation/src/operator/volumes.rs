@@ -40,6 +40,7 @@ pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Cal
     let targets = tables.all::<Node>().filter(|node| {
         !has_no_engine(node.description.as_ref()) && !pins::is_pinned_on(tables, VOLUME, &node.id)
     });
+
     Some(match rng.random_range(0..16) {
         0 => Call::new("cancel the operation", Request::CancelVolumeOperations),
         1 => Call::new("export with a stop", Request::SnapshotVolume),

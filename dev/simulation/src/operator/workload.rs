@@ -27,6 +27,7 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
     let is_worker =
         |node: &&Arc<Node>| node.description.is_some() && !has_no_engine(node.description.as_ref());
     let worker = tables.all::<Node>().filter(is_worker).choose(rng);
+
     Some(match operation {
         Operation::Write => {
             Call::new(format!("write {number}"), Request::CreateConfig(format!("write-{number}")))

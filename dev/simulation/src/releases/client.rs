@@ -34,7 +34,7 @@ use crate::{Violation, one_leader::TICK};
 /// Longer than the progress deadline of a deployment.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// What a command prints when it changes nothing.
+/// The message of a command that was refused and has changed nothing.
 pub struct Refusal(pub String);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,6 +294,7 @@ impl Swarm {
             .upload(&upload, transfer_id, machine::archive(files))
             .await
             .map_err(Violation::new)?;
+
         let import = ImportVolumeRequest {
             name,
             node_id,
@@ -303,6 +304,7 @@ impl Swarm {
             dry_run: false,
         };
         self.volumes.import(&import).await.map_err(Violation::new)?;
+
         for _ in 0..OUTCOME_TIMEOUT.div_duration_f64(TICK) as u32 {
             sleep(TICK).await;
             if active_operation(&self.volumes.store.view(), &import.name).is_none() {

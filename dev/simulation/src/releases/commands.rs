@@ -1,4 +1,4 @@
-//! What the users do, and what they expect of it.
+//! The commands that the simulated users run, and the results that they expect.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -131,6 +131,7 @@ impl History {
     pub(super) async fn prepare(&mut self, up: &Up) -> Result<DeploymentRequest, Violation> {
         let name = up.folder.path.file_name().unwrap_or_default().display();
         timeline::record("user", format_args!("up {:?} in {name}", up.versions()));
+
         let mut replaced: Vec<PathBuf> = Vec::new();
         let mut said = String::new();
         for _ in 0..ATTEMPTS_MAX {
@@ -150,6 +151,8 @@ impl History {
             if self.has_only_pipeline && !self.model.is_restored {
                 return Err(violation!("pipeline: it is refused: {said}"));
             }
+
+            // Follow the advice in the refusal, as a user would, and try again.
             if said.contains(LICENCE) {
                 up.folder.put(LICENCE, Some("licence"));
             }
@@ -183,6 +186,7 @@ impl History {
         if self.has_only_pipeline && !plan.warnings.is_empty() {
             return Err(violation!("pipeline: the leader warns: {:?}", plan.warnings));
         }
+
         let (versions, mut outcome) = (up.versions(), self.follow(&plan).await?);
         if outcome == Outcome::Holds {
             if self.rng.random_bool(0.5) {
@@ -192,6 +196,7 @@ impl History {
             self.swarm.decide_canary(true).await?;
             outcome = self.follow(&plan).await?;
         }
+
         match (outcome, versions.values().any(|version| version.crashes)) {
             (Outcome::Complete, false) => self.expect_success(&versions).await,
             (Outcome::Failed, true) => self.expect_failure(&versions).await,
@@ -358,7 +363,7 @@ impl History {
                 (self.model.after_rollback(key, &expected), self.is_stopped(key));
             let before = self.model.allowed.insert(key, allowed).unwrap_or_default();
             if is_stopped && !before.is_disjoint(&self.model.allowed[key]) {
-                // It stays stopped if the rollback does not change it.
+                // The service stays stopped if the rollback does not change it.
                 self.model.allowed.insert(key, before);
             } else {
                 self.model.stopped.remove(key);

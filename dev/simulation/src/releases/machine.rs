@@ -38,7 +38,7 @@ pub const NODE: &str = "node1";
 pub const CACHE: &str = "cache.txt";
 pub const ORDERS: &str = "orders.txt";
 
-/// What a task has found at its start.
+/// The code and configuration that a task found when it started.
 #[derive(Clone, Debug)]
 pub struct Start {
     pub service: String,
@@ -150,6 +150,7 @@ impl Machine {
             state.volumes.entry(mount.source.clone()).or_default();
             folders.insert(mount.target.as_str(), folder(&mount.source));
         }
+
         let container = task.container().cloned().unwrap_or_default();
         let service = service_name(task).trim_start_matches("shop_").replace("-run-once", "");
         let text = match service.as_str() {
@@ -164,6 +165,7 @@ impl Machine {
             "worker" => container.image.rsplit(':').next().unwrap_or_default().to_owned(),
             _ => container.args.concat(),
         };
+
         let mut targets = container.configs.iter().filter_map(|config| config.target.as_ref());
         let start = Start {
             version: Version::parse(&text).unwrap_or(Version { number: 0, crashes: true }),
@@ -179,6 +181,7 @@ impl Machine {
             env: container.env,
             service,
         };
+
         timeline::record(
             "task",
             format_args!("{} starts {text}, image {}", start.service, start.image_number),

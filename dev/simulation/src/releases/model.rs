@@ -1,5 +1,5 @@
-//! What the user expects: which code runs, with which variables, on which data. It knows the
-//! commands and their outcomes, and nothing that the swarm stores.
+//! A model of the user's expectations: which code runs, with which variables, on which data. The
+//! model knows only the commands and their outcomes, and nothing that the swarm stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub struct Model {
     pub down: BTreeSet<&'static str>,
     /// Whether `./app` has the code of a backup, until a deployment gives it its own again.
     pub is_restored: bool,
-    /// What ran after each deployment that has worked, the newest last.
+    /// The versions that ran after each successful deployment, the newest last.
     pub worked: Vec<Versions>,
     pub has_last_failed: bool,
     /// Whether an undo has led to the last of those states. The next one goes further back.
@@ -59,7 +59,7 @@ impl Model {
         before.into_iter().chain((!self.unrepaired.is_empty()).then_some(last)).cloned().collect()
     }
 
-    /// What a service may run after a rollback to one of these states.
+    /// Returns the versions that a service may run after a rollback to one of these states.
     pub fn after_rollback(&self, key: &str, states: &[Versions]) -> BTreeSet<Version> {
         let mut versions = BTreeSet::from_iter(states.iter().map(|state| state[key]));
         for (service, unconfirmed, before) in self.unconfirmed.iter().rev() {
@@ -112,6 +112,7 @@ impl Model {
             }
             running.extend(found.first().map(|version| (key, *version)));
         }
+
         let [mut code, data] = ["app", "data"]
             .map(|path| project::read(&machine::folder(&swarm.machine.volume_of(path))));
         if code.remove(CACHE).is_none()
@@ -122,6 +123,7 @@ impl Model {
                 "data: the container's files are gone, or a checkout's have come: {data:?}"
             ));
         }
+
         if self.is_restored {
             running.remove("web");
         }

@@ -23,7 +23,8 @@ pub const TEST_DATA: &str = "test-user.json";
 /// The content of files, by their paths.
 pub type Files = BTreeMap<String, String>;
 
-/// What a commit has for one service. The number is that of the commit which has changed it.
+/// The version of one service in a commit. The number is that of the last commit that changed the
+/// service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     pub number: u32,
@@ -65,7 +66,7 @@ pub fn replicas(service: &str) -> u64 {
 /// One copy of the project.
 pub struct Folder {
     pub path: PathBuf,
-    /// Who deploys from it.
+    /// The origin that deployments from this folder report.
     pub origin: &'static str,
     pub has_git: bool,
 }
@@ -101,6 +102,7 @@ volumes: {{tables: {{}}}}
             worker.text(),
             db.text()
         );
+
         let mut files: Files =
             web.code().into_iter().map(|(name, text)| (format!("app/{name}"), text)).collect();
         files.extend([
@@ -109,6 +111,7 @@ volumes: {{tables: {{}}}}
         ]);
         let _ = fs::remove_dir_all(self.path.join("app"));
         write(&self.path, &files);
+
         let names = files.keys().filter(|name| !name.contains(BUNDLE));
         let tracked = self.has_git.then(|| names.map(|name| self.path.join(name)).collect());
         Checkout { origin: self.origin.to_owned(), tracked }

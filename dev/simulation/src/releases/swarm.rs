@@ -96,7 +96,7 @@ impl Swarm {
         self.registry.0.lock().insert(DATABASE_IMAGE.to_owned(), self.digest());
     }
 
-    /// That of the newest image of the database.
+    /// Returns the digest of the newest image of the database.
     pub fn digest(&self) -> String {
         format!("sha256:{:064}", self.published)
     }
@@ -105,7 +105,7 @@ impl Swarm {
         service(&self.volumes.store.view(), &format!("{STACK}_{key}")).cloned()
     }
 
-    /// What the running tasks of a service have started with.
+    /// Returns the code and configuration that each running task of a service has started with.
     pub fn running(&self, key: &str) -> Vec<Start> {
         let (view, Some(service)) = (self.volumes.store.view(), self.service(key)) else {
             return Vec::new();

@@ -92,6 +92,7 @@ impl Command {
         let (what, service) = (format!("{self:?}"), &*now.service);
         let update =
             |change: &dyn Fn(&mut ServiceSpec)| Call::update_service(&what, service, change);
+
         Some(match self {
             Command::Update(release) => update(&|spec| features.release(spec, release, number)),
             Command::UpdateWithPort => update(&|spec| {

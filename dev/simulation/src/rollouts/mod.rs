@@ -102,6 +102,7 @@ impl Simulation {
             self.settle()?;
             return self.cut_power(Duration::ZERO);
         };
+
         let preview = self.preview(&call)?;
         let result = self.send(call)?;
         let is_invalid = |error: Option<&Status>| {
@@ -115,6 +116,7 @@ impl Simulation {
                 "preview: {command:?} gives {result:?}, its dry run {preview:?}"
             ));
         }
+
         if result.is_ok() {
             episode.commands.push(command);
             episode.preview = preview.and_then(Result::ok);

@@ -1,4 +1,4 @@
-//! What the user sees of the service: its status, and what really runs on the workers.
+//! The state of the service as the user sees it: its status, and what really runs on the workers.
 
 use std::{collections::BTreeMap, sync::Arc};
 

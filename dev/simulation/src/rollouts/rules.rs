@@ -1,5 +1,5 @@
-//! What the user can rely on when a command has taken effect. The expectations follow from the
-//! commands and the manual, and from none of the product's functions.
+//! The guarantees that the user can rely on once a command has taken effect. The expectations are
+//! derived from the commands and the manual, and use none of the product's functions.
 
 use skep_deployer::convergence::{self, Convergence, Operation};
 use skep_proto::{
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::Violation;
 
-/// What has happened since the service was last healthy.
+/// The events since the service was last healthy.
 pub struct Episode {
     pub features: Features,
     pub healthy: Observed,

@@ -22,7 +22,7 @@ use crate::{
 
 pub const NAME: &str = "shop_web";
 
-/// What the tasks of a spec do.
+/// The behaviour of the tasks of a spec.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Release {
     Fast,
@@ -33,7 +33,7 @@ pub enum Release {
     TooLarge,
     /// The health check never passes.
     Unhealthy,
-    /// It exits after a second.
+    /// The task exits after a second.
     Crashing,
 }
 
@@ -75,7 +75,7 @@ pub enum Exclusive {
     MaxReplicas,
 }
 
-/// What promotes the one canary.
+/// The trigger that promotes the single canary.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Promotion {
     Operator,
@@ -145,11 +145,13 @@ impl Features {
         spec.update = Some(self.update);
         spec.rollback =
             Some(UpdateConfig { failure_action: FailureAction::Pause.into(), ..self.update });
+
         let task = spec.task.get_or_insert_default();
         task.restart = Some(self.restart);
         if self.exclusive == Some(Exclusive::MaxReplicas) && !self.is_global {
             task.placement.get_or_insert_default().max_replicas = 1;
         }
+
         let has_host_port = self.exclusive == Some(Exclusive::HostPort);
         let mode = if has_host_port { PublishMode::Host } else { PublishMode::Ingress };
         spec.endpoint.get_or_insert_default().ports.push(PortConfig {
@@ -158,6 +160,7 @@ impl Features {
             publish_mode: mode.into(),
             ..Default::default()
         });
+
         let is_timed = self.canary.is_some_and(|promotion| promotion != Promotion::Operator);
         let has_query = self.canary == Some(Promotion::QueryWithoutData);
         for (is_set, label, value) in [
@@ -174,6 +177,7 @@ impl Features {
                 set_label(&mut spec, label, value);
             }
         }
+
         self.release(&mut spec, Release::Fast, 0);
         spec
     }

@@ -1,4 +1,4 @@
-//! What the administrator does to the deployer's rights.
+//! The administrator's changes to the deployer's permissions.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl Action {
             |add, remove| skep::UpdatePolicyRequest { stack: STACK.to_owned(), add, remove };
         match self {
             Action::Admit => {
-                // It may exist.
+                // The user may exist already.
                 let _ = client.create_user(skep::CreateUserRequest { name: name.clone() }).await;
                 client.add_grant(skep::AddGrantRequest { name: name.clone(), grant }).await?;
                 let lifetime = Duration::from_secs(3600).try_into().ok();

@@ -29,7 +29,7 @@ const STEPS: u32 = 24;
 const STEP_INTERVAL: Duration = Duration::from_millis(400);
 /// Clients give up early, so that a history does not spend its time on one manager.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// What the manual promises.
+/// The time within which a revocation takes effect, as the manual promises.
 const REVOCATION_TIME: Duration = Duration::from_secs(2);
 
 struct History<'s> {

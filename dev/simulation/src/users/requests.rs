@@ -1,4 +1,4 @@
-//! What the deployer asks for. Much of it is not allowed.
+//! The requests that the deployer sends. Many of them are not allowed.
 
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_agent::simulated::script;
@@ -52,6 +52,7 @@ pub fn random(tables: &Tables, number: u32, rng: &mut StdRng) -> Call {
     let (name, service_id) = (names::service(service), service.id.clone());
     let (is_job, has_canary) =
         (service.spec.as_ref().is_some_and(is_job_spec), canary::is_in_progress(tables, service));
+
     match rng.random_range(0..16) {
         0 if named(JOB).is_none() => create(JOB, number, rng),
         1 | 2 => deploy(number, rng),

@@ -60,7 +60,7 @@ impl DaemonProcess {
         })
     }
 
-    /// What SIGTERM does.
+    /// Begins a graceful shutdown, as SIGTERM does.
     pub fn terminate(&self) {
         self.shutdown.cancel();
     }

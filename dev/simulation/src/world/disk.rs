@@ -18,10 +18,11 @@ const SYNC_MILLISECONDS_MAX: u64 = 3;
 /// The file with the entries. The others are written only after it is synced.
 const LOG_FILE: &str = "log";
 const SECTOR_BYTES: usize = 512;
-/// What a torn write keeps: less than any frame of the log, and more than its header.
+/// The number of bytes that a torn write keeps: less than any frame of the log, and more than a
+/// frame's header.
 const TORN_BYTES: usize = 32;
 
-/// What is left of a write during which the power fails.
+/// The part of a write that survives a power failure during it.
 #[derive(Clone, Copy, Debug)]
 pub enum Survival {
     Nothing,

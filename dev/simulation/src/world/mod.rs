@@ -52,9 +52,10 @@ pub struct Machine {
     pub program: Program,
     /// Its program has been started, and not stopped since.
     pub is_started: bool,
-    /// It will never run again.
+    /// Whether the machine is gone, and will never run again.
     pub is_lost: bool,
-    /// It has a copy of another machine's disk. Only the histories about clones start and use it.
+    /// Whether the machine has a copy of another machine's disk. Only the histories about clones
+    /// start and use such a machine.
     pub is_clone: bool,
 }
 
@@ -139,6 +140,7 @@ impl World {
         let load = (plan.scenario == Scenario::Autoscaling).then(load::Load::default);
         let ca = (plan.scenario == Scenario::Https)
             .then(|| acme::SimulatedCa::start(plan.workers, plan.duration));
+
         let machine = |id: HostId| {
             let (name, program) = if id < daemons {
                 (format!("daemon-{}", id + 1), Program::Daemon(None))
@@ -160,6 +162,7 @@ impl World {
             }
         };
         let machines = (0..daemons + plan.workers).map(machine).collect();
+
         let mut world = World {
             plugin: plugins::UnreliablePlugin {
                 storage: Default::default(),
@@ -174,6 +177,7 @@ impl World {
             committed: None,
             restores: 0,
         };
+
         (0..world.machines.len()).for_each(|host| world.start(host));
         world
     }
@@ -215,9 +219,11 @@ impl World {
         self.now = end;
         timeline::set_now(end);
         self.is_busy = self.network.lock().deliver(end);
+
         if let Some(panic) = timeline::take_panic() {
             return Err(violation!("no_panic: {panic}"));
         }
+
         for machine in &self.machines {
             if let Some((proxy, worker)) = machine.proxy().zip(machine.worker()) {
                 proxy.observe(worker);

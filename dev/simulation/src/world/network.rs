@@ -84,7 +84,7 @@ struct Backlog {
     acceptor: Option<Waker>,
 }
 
-/// What is wrong with the network.
+/// The current faults of the network.
 #[derive(Default)]
 pub struct Outages {
     /// Nothing gets from the first machine to the second.

@@ -58,7 +58,7 @@ impl Disk {
         (content.last_write, content.mark) = (0, None);
     }
 
-    /// What the node has.
+    /// Returns the data that the node finds on this disk.
     pub fn found(&self) -> FoundData {
         self.0.lock().found()
     }
@@ -122,6 +122,7 @@ impl Disk {
             let duration = Duration::from_millis(rand::rng().random_range(0..600));
             sleep(duration).await;
         }
+
         let mut content = self.0.lock();
         let found = content.found();
         let Content { last_write, mark, incoming, .. } = &mut *content;

@@ -79,7 +79,7 @@ static ENGINE_VERSION: LazyLock<Option<(u32, u32)>> = LazyLock::new(|| {
 /// Tests list their differences from Engine 20.10. A newer one lacks some, and has others.
 pub static IS_NEWER_ENGINE: LazyLock<bool> = LazyLock::new(|| *ENGINE_VERSION > Some((20, 10)));
 
-/// What is missing to run Docker hosts here; `None` if nothing is.
+/// Returns why Docker hosts cannot run on this machine, or `None` if they can.
 pub fn missing() -> Option<String> {
     requirements::missing("Docker hosts", PROGRAMS)
 }

@@ -57,12 +57,13 @@ pub fn last_choice(path: &[FieldDescriptor]) -> &[FieldDescriptor] {
     path.iter().rposition(is_other).map_or(&[], |last| &path[..=last])
 }
 
-/// The message with every field set; of a choice that which `path` leads through, else the first.
+/// Encodes the message with every field set. In a oneof, it sets the field that `path` leads
+/// through, or else the first.
 pub fn with(message: &MessageDescriptor, path: &[FieldDescriptor]) -> Vec<u8> {
     filled(message, path, true).encode_to_vec()
 }
 
-/// The same without the field that `path` leads to.
+/// Like `with`, but leaves out the field that `path` leads to.
 pub fn without(message: &MessageDescriptor, path: &[FieldDescriptor]) -> Vec<u8> {
     filled(message, path, false).encode_to_vec()
 }
@@ -123,7 +124,7 @@ fn bytes(field: &FieldDescriptor) -> Vec<u8> {
         "docker.swarmkit.v1.RootCA.ca_cert" | "docker.swarmkit.v1.RootRotation.ca_cert" => {
             ROOT.clone()
         }
-        // Of all messages that are asked for here, only a plugin is packed into another.
+        // Among the messages that the tests ask for, only a plugin is packed into an `Any`.
         "google.protobuf.Any.value" => {
             let text = || "x".to_owned();
             let privilege =

@@ -12,7 +12,7 @@ pub fn read<M: Message + Default>(bytes: &[u8]) -> M {
     M::decode(bytes).unwrap()
 }
 
-/// What none of the exceptions allows, and the exceptions that allow nothing.
+/// Returns the differences that no exception allows, and the exceptions that match no difference.
 pub fn unexplained(found: &BTreeSet<String>, exceptions: &[(&str, &str)]) -> Vec<String> {
     let allows = |part: &str, path: &str| format!("{path}.").contains(&format!("{part}."));
     let unknown =

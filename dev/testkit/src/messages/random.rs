@@ -77,6 +77,7 @@ fn filled(rng: &mut StdRng, of: &MessageDescriptor, path: &str) -> DynamicMessag
     let path_of = |name: &str| format!("{path}.{name}");
     let may_be =
         |field: &FieldDescriptor| !is_one_of(NEVER, field.full_name(), &path_of(field.name()));
+
     for choice in of.oneofs() {
         let fields: Vec<_> = choice.fields().filter(may_be).collect();
         if is_one_of(ALWAYS, choice.full_name(), &path_of(choice.name())) || rng.random() {
@@ -85,6 +86,7 @@ fn filled(rng: &mut StdRng, of: &MessageDescriptor, path: &str) -> DynamicMessag
             message.set_field(field, value);
         }
     }
+
     for field in of.fields().filter(|field| field.containing_oneof().is_none()).filter(may_be) {
         let path = path_of(field.name());
         if !is_one_of(ALWAYS, field.full_name(), &path) && rng.random() {
@@ -113,7 +115,8 @@ fn value(rng: &mut StdRng, field: &FieldDescriptor, path: &str) -> Value {
             "google.protobuf.Any" => plugin(rng, &inner),
             "google.protobuf.Duration" => {
                 let mut duration = DynamicMessage::new(inner);
-                // What fits into nanoseconds, and is not zero, which would stand for nothing.
+                // The duration must fit into 64 bits of nanoseconds, and must not be zero, which
+                // means unset.
                 duration
                     .set_field_by_name("seconds", Value::I64(rng.random_range(1..9_000_000_000)));
                 duration.set_field_by_name("nanos", Value::I32(rng.random_range(0..1_000_000_000)));

@@ -36,7 +36,7 @@ const FILE_NAMES: [&str; 2] = ["app.yml", "settings.yml"];
 /// Each refusal must be answered by its own advice, and a history has few causes at once.
 const REFUSALS_MAX: usize = 4;
 
-/// What `up` has printed when it failed.
+/// The output of an `up` that has failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Refused(pub String);
@@ -49,13 +49,14 @@ pub trait Tool {
     fn down(&mut self, project: &Project);
     /// Returns to the deployment before the last one. The folder has its files again.
     fn roll_back(&mut self, project: &Project);
-    /// What the container sees.
+    /// Returns the files that the container sees.
     fn files(&self) -> Files;
     /// Writes or removes a file from within the container.
     fn write(&mut self, target: &str, content: Option<&str>);
 }
 
-/// What a history has met, so that a test can tell that it was not trivial.
+/// Counts of the situations that a history has covered, so that a test can check that it was not
+/// trivial.
 #[derive(Debug, Default)]
 pub struct Counts {
     /// The deployments that were compared.
@@ -261,7 +262,8 @@ impl History<'_> {
         self.compare();
     }
 
-    /// Of the advised options, those that a user chooses who knows what the files should be.
+    /// Follows the advice in a refusal. Returns those of the advised options that a user would
+    /// choose who knows what the files should be.
     fn follow(&mut self, said: &str) -> Vec<String> {
         if said.contains("needs :ro") {
             self.set_read_only(FILE);

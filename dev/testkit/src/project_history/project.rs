@@ -47,7 +47,7 @@ impl Project {
         self.folder.join(self.mounts.iter().find_map(below).expect("a mounted path"))
     }
 
-    /// What a container with the bind mounts would see.
+    /// Returns the files that a container with the project's bind mounts would see.
     pub fn files(&self) -> Files {
         let of = |mount: &Mount| read(&self.folder.join(mount.path), mount.target);
         self.mounts.iter().flat_map(of).collect()

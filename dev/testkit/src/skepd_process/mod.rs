@@ -58,7 +58,7 @@ pub enum SkepdError {
         /// The cause.
         source: io::Error,
     },
-    /// It was not ready in time.
+    /// The daemon was not ready in time.
     #[error("skepd {name}: {source}\n--- end of its log\n{log}")]
     NotInTime {
         /// The daemon.
@@ -68,7 +68,7 @@ pub enum SkepdError {
         /// The end of its log.
         log: String,
     },
-    /// It refused a call.
+    /// The daemon refused a call.
     #[error("skepd {name} refused to {doing}: {source}")]
     Refused {
         /// The daemon.
@@ -306,7 +306,7 @@ fn control_socket(dir: &Path) -> PathBuf {
 pub(crate) fn signal(pid: u32, signal: Signal) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     if let Some(pid) = pid {
-        // It may have exited already. Its ID cannot be reused before it is waited for.
+        // The process may have exited already. Its ID cannot be reused before it is waited for.
         let _ = kill_process(pid, signal);
     }
 }

@@ -19,9 +19,9 @@ pub trait Clock: Send + 'static {
     /// from one task, also after unrelated wake-ups, which must not delay the tick.
     fn poll_tick(&mut self, cx: &mut Context<'_>, length: Duration) -> Poll<()>;
 
-    /// The next `ticks` ticks need not wake the task. They are still due at their times, so a poll
-    /// for another reason returns them. Each call replaces the previous one. By default it is
-    /// ignored.
+    /// Allows the clock not to wake the task for the next `ticks` ticks. They are still due at
+    /// their usual times, so a poll for another reason returns them. Each call replaces the
+    /// previous one. The default implementation ignores the hint.
     fn allow_delay(&mut self, _ticks: u32) {}
 }
 
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn delayed_ticks_come_together_and_those_of_a_stall_are_dropped() {
+    async fn delayed_ticks_are_batched_and_ticks_missed_in_a_stall_are_dropped() {
         let (mut clock, start) = (TokioClock::default(), Instant::now());
         clock.allow_delay(9);
         poll_fn(|cx| clock.poll_tick(cx, TICK)).await;

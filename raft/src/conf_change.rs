@@ -15,7 +15,7 @@ use crate::{Member, Membership, MembershipRuleError, RaftId};
 /// A membership change of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfChange {
-    /// Adds a voter, or makes a learner one.
+    /// Adds a voter, or promotes a learner to a voter.
     Add(Member),
     /// Adds a learner.
     AddLearner(Member),
@@ -56,7 +56,7 @@ impl ConfChange {
         .into()
     }
 
-    /// Decodes log entry data. `None` if it is not a conf change.
+    /// Decodes log entry data. Returns `None` if the data is not a conf change.
     pub fn decode(data: &Bytes) -> Option<ConfChange> {
         use raftpb::ConfChangeType as Kind;
         let change = raftpb::ConfChange::decode(data.clone()).ok()?;
@@ -73,12 +73,13 @@ impl ConfChange {
         })
     }
 
-    /// The change in the library's format. The library's configuration follows the log even if the
-    /// membership rules reject the change, as in SwarmKit: all members must count the same voters.
+    /// Converts the change to the library's format. The library's configuration follows the log
+    /// even if the membership rules reject the change, as in SwarmKit: all members must count the
+    /// same voters.
     ///
-    /// `is_voter` tells whether a member votes in that configuration. The configuration of a
-    /// snapshot may be newer than the log after it, and a later entry that added a learner must not
-    /// take the vote from it again.
+    /// `is_voter` tells whether a member votes in that configuration. A snapshot's configuration
+    /// may be newer than the entries that follow it, so an entry that adds a learner must not
+    /// demote a member that already votes.
     pub fn to_raft(&self, is_voter: impl Fn(RaftId) -> bool) -> eraftpb::ConfChange {
         use eraftpb::ConfChangeType as Kind;
         let (kind, raft_id) = match self {

@@ -20,23 +20,24 @@ pub struct Config {
     /// Take a snapshot after this many applied entries (SwarmKit: 10,000), if they hold at least
     /// half as many bytes as the last snapshot.
     pub snapshot_entries: u64,
-    /// … or when the entries applied since the last snapshot hold this many bytes, and at least
-    /// half as many as the last snapshot: entries with many changes are large.
+    /// Also take a snapshot when the entries applied since the last one hold this many bytes, and
+    /// at least half as many as the last snapshot. Entries with many changes are large, so their
+    /// count alone is not enough.
     pub snapshot_bytes: u64,
-    /// … or when they hold this many bytes, whatever the size of the last snapshot. Bounds the log
-    /// in memory and what a restart reads.
+    /// Always take a snapshot when the entries applied since the last one hold this many bytes,
+    /// whatever the size of the last snapshot. Bounds the log in memory and what a restart reads.
     pub log_bytes_max: u64,
     /// Keep this many entries from before a snapshot in the log (SwarmKit: 500), so that a follower
-    /// that lags a little does not need the whole snapshot …
+    /// that lags a little does not need the whole snapshot.
     pub keep_entries: u64,
-    /// … up to this many bytes.
+    /// Maximum total size in bytes of the entries kept because of `keep_entries`.
     pub keep_bytes: u64,
     /// Maximum bytes proposed and not yet committed on a leader. Further proposals are refused.
     pub uncommitted_bytes_max: u64,
 }
 
 impl Config {
-    /// The defaults, with this clock and seed.
+    /// Returns the default configuration with this timing and seed.
     pub fn new(timing: Timing, seed: u64) -> Self {
         Config {
             timing,

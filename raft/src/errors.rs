@@ -62,8 +62,8 @@ const LOST_ENTRIES: &str = "the leader counts on entries that this member has ac
      under another";
 
 impl StopReason {
-    /// Whether the log lacks entries that this member has acknowledged. It may have forgotten votes
-    /// too, so it must not come back under the same raft id.
+    /// Returns whether the log lacks entries that this member has acknowledged. The member may have
+    /// forgotten votes too, so it must not come back under the same raft id.
     pub fn has_lost_entries(&self) -> bool {
         matches!(self, StopReason::Fault(what) if what == LOST_ENTRIES)
     }

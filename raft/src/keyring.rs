@@ -26,12 +26,13 @@ impl fmt::Display for KeyId {
 pub struct DataKey(Zeroizing<[u8; 32]>);
 
 impl DataKey {
-    /// A key from its bytes.
+    /// Creates a key from its bytes.
     pub fn new(bytes: impl Into<Zeroizing<[u8; 32]>>) -> Self {
         Self(bytes.into())
     }
 
-    /// The key's id. It is derived from the key, so a wrong key cannot pass for the right one.
+    /// Returns the key's id. It is derived from the key, so a wrong key cannot pass for the right
+    /// one.
     pub fn id(&self) -> KeyId {
         let mut input = Zeroizing::new([0; ID_PREFIX.len() + 32]);
         input[..ID_PREFIX.len()].copy_from_slice(ID_PREFIX);
@@ -41,7 +42,7 @@ impl DataKey {
         KeyId(u32::from_le_bytes(*first))
     }
 
-    /// The raw key, to be stored encrypted.
+    /// Returns the raw key. The caller must store it encrypted.
     pub fn bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -56,9 +57,9 @@ impl fmt::Debug for DataKey {
 /// The current data key, and older keys for decryption only.
 #[derive(Clone, Debug)]
 pub struct Keyring {
-    /// Encrypts everything new.
+    /// The key that encrypts all new data.
     pub current: DataKey,
-    /// Only decrypt. Keep them as long as [`LogStore::keys_in_use`](crate::LogStore::keys_in_use)
-    /// lists them.
+    /// Keys that are only used to decrypt. Keep them as long as
+    /// [`LogStore::keys_in_use`](crate::LogStore::keys_in_use) lists them.
     pub older: Vec<DataKey>,
 }

@@ -16,7 +16,7 @@ use crate::{RaftId, SnapshotMeta, wire};
 /// Approximate size of an entry besides its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 48;
 
-/// See the module.
+/// The log entries, hard state and configuration that the raft library reads from memory.
 #[derive(Debug, Default)]
 pub struct MemLog {
     hard_state: HardState,
@@ -30,8 +30,8 @@ pub struct MemLog {
 }
 
 impl MemLog {
-    /// The log after a restart, with the snapshot's configuration. Its learners are those of the
-    /// membership, since a snapshot is stored with its voters only.
+    /// Builds the log after a restart, with the snapshot's configuration. `learners` come from the
+    /// membership, since a snapshot's metadata lists only voters.
     pub fn new(
         hard_state: HardState,
         snapshot: Option<SnapshotMeta>,
@@ -49,6 +49,7 @@ impl MemLog {
             before: base,
             ..Default::default()
         };
+
         // Entries covered by the snapshot serve followers that lag a little. The first of them is
         // dropped, because its term is needed as the term before the rest.
         let mut entries = entries.into_iter().peekable();
@@ -64,6 +65,7 @@ impl MemLog {
                 entries.next();
             }
         }
+
         for entry in entries {
             if entry.index != log.last().0 + 1 {
                 return Err(StartError::Inconsistent(format!(
@@ -80,12 +82,14 @@ impl MemLog {
             }
             log.push(entry);
         }
+
         if log.last().0 < base.0 {
             // The log ends before the snapshot, so nothing in it is needed.
             log.entries.clear();
             log.bytes = 0;
             log.before = base;
         }
+
         if log.term_at(base.0) != Some(base.1) && base.0 > 0 {
             return Err(StartError::Inconsistent(format!(
                 "entry {} is of another term than the snapshot of it",
@@ -99,6 +103,7 @@ impl MemLog {
                 log.last().0
             )));
         }
+
         log.hard_state.commit = log.hard_state.commit.max(base.0);
         Ok(log)
     }
@@ -112,7 +117,7 @@ impl MemLog {
         self.entries.back().map_or(self.before, |entry| (entry.index, entry.term))
     }
 
-    /// The term of an entry, if known.
+    /// Returns the term of an entry, if known.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.before.0 {
             return Some(self.before.1);
@@ -121,28 +126,28 @@ impl MemLog {
         self.entries.get(usize::try_from(offset).ok()?).map(|entry| entry.term)
     }
 
-    /// Index of the first entry that is still present.
+    /// Returns the index of the first entry that is still present.
     pub fn first(&self) -> u64 {
         self.before.0 + 1
     }
 
-    /// The entries after `index` that are still present.
+    /// Returns the entries after `index` that are still present.
     pub fn after(&self, index: u64) -> impl Iterator<Item = &Entry> {
         let known = index.saturating_sub(self.before.0).min(self.entries.len() as u64);
         self.entries.range(known as usize..)
     }
 
-    /// The newest durable snapshot.
+    /// Returns the metadata of the newest durable snapshot.
     pub fn snapshot_meta(&self) -> Option<&SnapshotMeta> {
         self.snapshot.as_ref()
     }
 
-    /// Approximate size in bytes.
+    /// Returns the approximate size of the log in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// How many of the last entries up to `index` fit into `bytes` together; at most `most`.
+    /// Counts how many of the last entries up to `index` fit into `bytes` together, up to `most`.
     pub fn count_within(&self, index: u64, most: u64, bytes: u64) -> u64 {
         let end = index.saturating_sub(self.before.0).min(self.entries.len() as u64);
         let mut room = bytes;
@@ -177,7 +182,7 @@ impl MemLog {
         self.snapshot = Some(meta);
     }
 
-    /// This member's own snapshot is durable.
+    /// Records that this member's own snapshot is durable.
     pub fn saved(&mut self, meta: SnapshotMeta) {
         self.snapshot = Some(meta);
     }
@@ -245,8 +250,8 @@ impl Storage for MemLog {
         Ok(self.last().0)
     }
 
-    /// The newest snapshot without its data, which is read from disk when the message is sent.
-    /// Carries the current configuration, so that a member added since finds itself in it.
+    /// Returns the newest snapshot without its data, which is read from disk when the message is
+    /// sent. It carries the current configuration, so that a member added since finds itself in it.
     fn snapshot(&self, request_index: u64, _to: u64) -> Result<Snapshot> {
         match &self.snapshot {
             Some(meta) if meta.index >= request_index => {

@@ -74,7 +74,7 @@ pub struct SnapshotMeta {
 /// The state machine and the membership at one index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Describes it.
+    /// The snapshot's position in the log, and the voters at that point.
     pub meta: SnapshotMeta,
     /// The encoded state machine. It contains secrets, so it is encrypted on disk.
     pub data: Bytes,
@@ -83,7 +83,7 @@ pub struct Snapshot {
 /// A snapshot that is written but not valid until [`LogStore::save_snapshot`].
 #[derive(Debug)]
 pub struct StagedSnapshot {
-    /// Describes it.
+    /// The snapshot's position in the log, and the voters at that point.
     pub meta: SnapshotMeta,
     /// File size.
     pub file_bytes: u64,
@@ -97,7 +97,7 @@ pub enum StageError {
     /// Encoding failed, or the file could not be created or written. No other data is affected.
     #[error(transparent)]
     Contents(#[from] SnapshotError),
-    /// What is on the disk is unknown, as after a failed sync; this is final.
+    /// The storage failed and its contents are unknown, as after a failed sync. The node stops.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -115,13 +115,13 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Whether there is nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.snapshot.is_none() && self.hard_state.is_none() && self.entries.is_empty()
     }
 }
 
-/// What a restart loads.
+/// The stored state that a restart loads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// This member's identity.
@@ -168,7 +168,7 @@ impl StorageError {
         }
     }
 
-    /// Whether the operation changed nothing, and may be repeated.
+    /// Returns whether the failed operation changed nothing, and may be retried.
     pub fn is_transient(&self) -> bool {
         let StorageError::Io { source, .. } = self else { return false };
         source.get_ref().is_some_and(|cause| cause.is::<NothingWritten>())
@@ -244,8 +244,8 @@ pub trait SnapshotStage: Send + Sync {
 /// Calls block; the node makes them from a dedicated thread. After an error no further call is
 /// made.
 pub trait LogStore: Send + 'static {
-    /// Loads the stored state. `None` if [`create`](Self::create) was never completed. Called once,
-    /// first.
+    /// Loads the stored state, or returns `None` if [`create`](Self::create) was never completed.
+    /// Called once, before any other method.
     fn load(&mut self) -> Result<Option<Recovered>, StorageError>;
 
     /// Creates an empty log for this member. Replaces what an incomplete `create` left behind. An
@@ -261,7 +261,7 @@ pub trait LogStore: Send + 'static {
     /// Writes a batch atomically, with one fsync of the log.
     fn append(&mut self, batch: &Batch) -> Result<(), StorageError>;
 
-    /// The writer for snapshots that [`save_snapshot`](Self::save_snapshot) then stores.
+    /// Returns the writer for snapshots that [`save_snapshot`](Self::save_snapshot) then stores.
     fn snapshot_stage(&self) -> Arc<dyn SnapshotStage>;
 
     /// Makes a staged snapshot the newest one. The log is not changed. Returns false, and discards
@@ -282,10 +282,11 @@ pub trait LogStore: Send + 'static {
     /// otherwise the result is [`StorageError::UnknownKey`] and nothing changes.
     fn rotate(&mut self, keys: Keyring) -> Result<(), StorageError>;
 
-    /// The keys of all data on disk. After [`rotate`](Self::rotate), a saved snapshot and a
-    /// compaction only the current key remains, and older keys can be discarded.
+    /// Returns the ids of the keys that encrypt any data on disk. After [`rotate`](Self::rotate), a
+    /// saved snapshot and a compaction, only the current key remains, and older keys can be
+    /// discarded.
     fn keys_in_use(&self) -> BTreeSet<KeyId>;
 
-    /// Disk usage. Cheap; an estimate is enough.
+    /// Returns the disk usage. Must be cheap; an estimate is enough.
     fn sizes(&self) -> Sizes;
 }

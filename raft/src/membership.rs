@@ -51,7 +51,8 @@ impl Member {
         .encode_to_vec()
     }
 
-    /// Decodes a conf change's context. `None` if it is not a member record or its raft id is zero.
+    /// Decodes a conf change's context. Returns `None` if it is not a member record or its raft id
+    /// is zero.
     pub fn decode(bytes: &[u8]) -> Option<Member> {
         let record = MemberRecord::decode(bytes).ok()?;
         (record.raft_id != 0).then_some(Member {
@@ -107,7 +108,8 @@ pub enum MembershipRuleError {
 }
 
 impl Membership {
-    /// A membership from a snapshot. Members that are also in the removed set are dropped.
+    /// Creates a membership from a snapshot's lists. Members that are also in `removed` are
+    /// dropped.
     pub fn new(
         members: impl IntoIterator<Item = Member>,
         removed: impl IntoIterator<Item = RaftId>,
@@ -121,14 +123,14 @@ impl Membership {
         Membership { members, learners: BTreeSet::new(), removed }
     }
 
-    /// The same membership, in which these members are learners. Others than members are ignored.
+    /// Marks exactly these members as learners. Ids that are not members are ignored.
     #[must_use]
     pub fn with_learners(mut self, learners: impl IntoIterator<Item = RaftId>) -> Self {
         self.learners = learners.into_iter().filter(|id| self.members.contains_key(id)).collect();
         self
     }
 
-    /// Adds a voter, or makes a member one.
+    /// Adds a voter, or promotes a learner.
     pub(crate) fn insert_voter(&mut self, member: Member) {
         self.learners.remove(&member.raft_id);
         self.members.insert(member.raft_id, member);
@@ -139,7 +141,7 @@ impl Membership {
         self.members.insert(member.raft_id, member);
     }
 
-    /// Replaces a member's record. It votes, or not, as before.
+    /// Replaces a member's record, without changing whether it votes.
     pub(crate) fn update(&mut self, member: Member) {
         self.members.insert(member.raft_id, member);
     }
@@ -151,80 +153,81 @@ impl Membership {
         Ok(())
     }
 
-    /// All members, voters and learners, ordered by raft id.
+    /// Returns all members, voters and learners, ordered by raft id.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Member> {
         self.members.values()
     }
 
-    /// A member by raft id.
+    /// Looks up a member by raft id.
     pub fn get(&self, raft_id: RaftId) -> Option<&Member> {
         self.members.get(&raft_id)
     }
 
-    /// A member by node id.
+    /// Looks up a member by node id.
     pub fn by_node(&self, node_id: &str) -> Option<&Member> {
         self.members.values().find(|member| member.node_id == node_id)
     }
 
-    /// The members that vote, ordered by raft id.
+    /// Returns the members that vote, ordered by raft id.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !self.is_learner(member.raft_id))
     }
 
-    /// The members that do not vote yet. A state machine stores them in its snapshots, beside the
-    /// members, if new members join with
+    /// Returns the members that do not vote yet. A state machine must store them in its snapshots,
+    /// along with the members, if new members join with
     /// [`NodeHandle::join_as_learner`](crate::NodeHandle::join_as_learner).
     pub fn learners(&self) -> impl ExactSizeIterator<Item = RaftId> {
         self.learners.iter().copied()
     }
 
-    /// Whether this is a member that votes.
+    /// Returns whether the id belongs to a member that votes.
     pub fn is_voter(&self, raft_id: RaftId) -> bool {
         self.members.contains_key(&raft_id) && !self.is_learner(raft_id)
     }
 
-    /// Whether this is a member that does not vote yet.
+    /// Returns whether the id belongs to a member that does not vote yet.
     pub fn is_learner(&self, raft_id: RaftId) -> bool {
         self.learners.contains(&raft_id)
     }
 
-    /// Number of members.
+    /// Returns the number of members, including learners.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether there is no member.
+    /// Returns whether there is no member.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Whether this id was removed.
+    /// Returns whether the id belongs to a removed member.
     pub fn is_removed(&self, raft_id: RaftId) -> bool {
         self.removed.contains(&raft_id)
     }
 
-    /// All removed ids.
+    /// Returns the ids of all removed members.
     pub fn removed(&self) -> impl ExactSizeIterator<Item = RaftId> {
         self.removed.iter().copied()
     }
 }
 
-/// Quorum size of a group with this many voters.
+/// Returns the quorum size of a group with this many voters.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How many more voters may fail before a group loses its quorum. `reachable` of its voters can be
-/// reached, including the leader.
+/// Returns how many more voters may fail before a group loses its quorum. `reachable` is the number
+/// of reachable voters, including the leader.
 pub fn tolerated_failures(voters: usize, reachable: usize) -> usize {
     reachable.saturating_sub(quorum(voters))
 }
 
-/// How many of its `dead` voters a group should remove to tolerate more failures than now; 0 if it
-/// gains nothing by it. The others wait for a better occasion: a group of three with a dead member
-/// tolerates none, and a group of two neither.
+/// Returns the smallest number of `dead` voters that a group must remove to tolerate more failures
+/// than now, or 0 if no removal helps. For example, a group of three with a dead member tolerates
+/// no failure, and neither does a group of two, so that member stays for now.
 ///
-/// They can be removed one by one, since no removal of an unreachable voter makes it worse.
+/// The voters can be removed one by one, since removing an unreachable voter never lowers the
+/// tolerance.
 pub fn dead_to_remove(voters: usize, reachable: usize, dead: usize) -> usize {
     let now = tolerated_failures(voters, reachable);
     let gains =
@@ -232,9 +235,9 @@ pub fn dead_to_remove(voters: usize, reachable: usize, dead: usize) -> usize {
     (1..=dead).find(gains).unwrap_or_default()
 }
 
-/// Whether a member may be removed (SwarmKit's rule): this member and the reachable ones among
-/// those that would remain must form a quorum of the remaining group. So the last member cannot be
-/// removed. A learner can always go.
+/// Checks that a member may be removed (SwarmKit's rule): the reachable voters that would remain
+/// must form a quorum of the remaining group. So the last member cannot be removed. A learner can
+/// always be removed.
 pub(crate) fn check_removal(status: &Status, raft_id: RaftId) -> Result<(), MembershipError> {
     let members = &status.members;
     if members.get(raft_id).is_none() {
@@ -252,10 +255,10 @@ pub(crate) fn check_removal(status: &Status, raft_id: RaftId) -> Result<(), Memb
     Ok(())
 }
 
-/// Whether a group of `members` voters may add a reachable voter; `reachable` of the present voters
-/// can be reached, including the leader. The enlarged group must have a quorum of reachable
-/// members. Otherwise a group that has just lost its quorum would need one member more to regain
-/// it.
+/// Checks that a group of `members` voters may add a reachable voter. `reachable` is the number of
+/// current voters that are reachable, including the leader. The enlarged group must have a quorum
+/// of reachable members. Otherwise a group that has just lost its quorum would need one member more
+/// to regain it.
 ///
 /// The leader applies this rule before it proposes the change. A SwarmKit manager does not, so
 /// check here before joining one.
@@ -276,8 +279,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_joins_must_make_up_a_quorum_with_those_who_can_be_reached() {
-        // Members, how many of them must be reachable at least.
+    fn a_join_requires_a_reachable_quorum_of_the_enlarged_group() {
+        // Each case: the number of members, and the minimum that must be reachable.
         for (members, least) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 3), (6, 3), (7, 4)] {
             assert_eq!(check_join(members, least), Ok(()), "{members}");
             let needed = least + 1;
@@ -289,9 +292,9 @@ mod tests {
     }
 
     #[test]
-    fn dead_members_go_when_the_group_gains_by_it() {
-        // Voters, dead ones of them, how many may fail now, how many of the dead to remove, how
-        // many may fail then.
+    fn dead_voters_are_removed_only_if_that_raises_fault_tolerance() {
+        // Each case: voters, dead voters, tolerated failures now, dead voters to remove, and
+        // tolerated failures after the removal.
         for (voters, dead, now, removed, then) in [
             (1, 0, 0, 0, 0),
             (2, 0, 0, 0, 0),

@@ -32,13 +32,13 @@ const MEMBERS_MAX: usize = 256;
 pub struct PeerMessage(eraftpb::Message);
 
 impl PeerMessage {
-    /// The message, for the library.
+    /// Returns the message to pass to the library.
     pub(crate) fn into_inner(self) -> eraftpb::Message {
         self.0
     }
 }
 
-/// What to do with a valid message.
+/// The decision about a valid message.
 #[derive(Debug)]
 pub enum MessageVerdict {
     /// Pass it to the core.
@@ -68,7 +68,7 @@ pub fn check(message: raftpb::Message, own: RaftId) -> Result<MessageVerdict, &'
     }
     let mut message = wire::message_from_wire(message).ok_or("its type is not for peers")?;
     if kind == MessageType::MsgReadIndex {
-        // A request, not a statement about a term.
+        // A read request says nothing about terms, so raft must not compare its term.
         message.term = 0;
     }
     Ok(MessageVerdict::Take(PeerMessage(message)))
@@ -116,6 +116,8 @@ fn check_append(message: &raftpb::Message) -> Result<(), &'static str> {
     if message.entries.len() > ENTRIES_MAX {
         return Err("it has too many entries");
     }
+
+    // Indexes must be consecutive, and terms must never decrease or exceed the message's term.
     let (mut index, mut term, mut bytes) = (message.index(), message.log_term(), 0usize);
     for entry in &message.entries {
         index += 1;
@@ -137,6 +139,7 @@ fn check_append(message: &raftpb::Message) -> Result<(), &'static str> {
             Err(_) => return Err("the type of an entry is unknown"),
         }
     }
+
     if bytes > ENTRY_BYTES_MAX {
         return Err("its entries are too large");
     }
@@ -151,12 +154,14 @@ fn check_snapshot(message: &raftpb::Message) -> Result<(), &'static str> {
     else {
         return Err("it has no snapshot");
     };
+
     if metadata.index() == 0 || metadata.index() > NUMBER_MAX {
         return Err("the snapshot's index is out of range");
     }
     if metadata.term() == 0 || metadata.term() > message.term() {
         return Err("the snapshot's term is out of range");
     }
+
     let Some(conf) = &metadata.conf_state else {
         return Err("the snapshot has no configuration");
     };
@@ -166,6 +171,7 @@ fn check_snapshot(message: &raftpb::Message) -> Result<(), &'static str> {
     if conf.voters.is_empty() {
         return Err("the snapshot has no voters");
     }
+
     let mut members = [&conf.voters[..], &conf.learners].concat();
     if members.len() > MEMBERS_MAX {
         return Err("the snapshot has too many members");

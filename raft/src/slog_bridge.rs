@@ -22,7 +22,7 @@ impl Drain for Tracing {
     }
 }
 
-/// The logger to pass to the library.
+/// Returns the logger to pass to the library.
 pub fn logger() -> Logger {
     Logger::root(Tracing, o!())
 }

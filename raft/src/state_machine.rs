@@ -111,7 +111,7 @@ pub struct SnapshotContents {
 }
 
 impl SnapshotContents {
-    /// Contents of known length, produced by `write`.
+    /// Creates contents of a known length in bytes, which `write` produces on demand.
     pub fn new(
         bytes: u64,
         write: impl FnOnce(&mut dyn io::Write) -> io::Result<()> + Send + 'static,
@@ -119,7 +119,7 @@ impl SnapshotContents {
         SnapshotContents { bytes, write: Box::new(write) }
     }
 
-    /// Length in bytes.
+    /// Returns the length in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -132,7 +132,7 @@ impl SnapshotContents {
         (self.write)(out)
     }
 
-    /// All contents in memory.
+    /// Collects all contents in memory.
     ///
     /// # Errors
     /// Encoding failed.
@@ -172,14 +172,15 @@ pub trait StateMachine: Send + 'static {
     /// Applies committed entries, in order, each once. An error stops the node.
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), ApplyError>;
 
-    /// This proposal and all later ones of its epoch will not commit.
+    /// Called when a proposal was refused. Neither it nor any later one of its epoch will commit.
     fn refused(&mut self, ticket: Ticket, why: Refusal);
 
-    /// This member leads and has applied everything up to its election, which is `commit_index`.
-    /// Called again with a new epoch after a refusal, once every refused ticket was reported.
+    /// Called when this member leads and has applied everything up to its election, which is
+    /// `commit_index`. Called again with a new epoch after a refusal, once every refused ticket was
+    /// reported.
     fn leading(&mut self, epoch: Epoch, commit_index: u64);
 
-    /// Leadership was lost. Proposals in flight may or may not commit.
+    /// Called when leadership was lost. Proposals in flight may or may not commit.
     fn following(&mut self);
 
     /// Captures the state in O(1).

@@ -34,15 +34,16 @@ pub enum PeerState {
 pub struct PeerStatus {
     /// The peer.
     pub raft_id: RaftId,
-    /// On the leader: whether it answers and stores new entries. On other members: whether the last
-    /// message to it was delivered.
+    /// On the leader: whether the peer answers and stores new entries. On other members: whether
+    /// the last message to the peer was delivered.
     pub reachable: bool,
-    /// For how many ticks it has been reachable without interruption; 0 if it is not.
+    /// For how many ticks the peer has been reachable without interruption; 0 if it is not.
     pub reachable_ticks: u64,
-    /// How long the leader has heard nothing from it, or it has been stalled. Time in which the
+    /// How long the peer has been silent or stalled, as seen by the leader. Time in which the
     /// leader was stopped or did not lead does not count. Zero on other members.
     pub silent_for: Duration,
-    /// Whether it answers the leader, but stores no new entries. It is not reachable then.
+    /// Whether the peer answers the leader, but stores no new entries. A stalled peer does not
+    /// count as reachable.
     pub is_stalled: bool,
     /// Replication progress; on the leader only.
     pub progress: Option<PeerProgress>,
@@ -95,14 +96,14 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether this member acts as the leader: it leads and has caught up.
+    /// Returns whether this member acts as the leader: it leads and has caught up.
     pub fn leads(&self) -> bool {
         self.epoch.is_some()
     }
 
-    /// Whether the two statuses differ only in log positions and sizes. Role, term, leader,
-    /// members, reachability, the keys in use, and whether anything has been applied are equal.
-    /// Watchers are woken only by a change of those.
+    /// Returns whether the two statuses differ only in log positions and sizes. That is, they agree
+    /// in role, term, leader, members, reachability, the keys in use, and whether anything has been
+    /// applied. Watchers are woken only when one of these changes.
     pub fn differs_only_in_progress(&self, other: &Status) -> bool {
         let key =
             |status: &Status| (status.own, status.role, status.term, status.leader, status.epoch);
@@ -116,18 +117,19 @@ impl Status {
             && reachable(self) == reachable(other)
     }
 
-    /// The reachable voters as known to this node, including itself.
+    /// Returns the voters that this node knows to be reachable, including itself.
     pub(crate) fn reachable_voters(&self) -> impl Iterator<Item = &Member> {
         self.members.voters().filter(|member| self.reachable(member.raft_id))
     }
 
-    /// How many more voters may fail before the group loses its quorum. Only the leader knows.
+    /// Returns how many more voters may fail before the group loses its quorum, or `None` on a
+    /// member that does not lead.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let voters = self.members.voters().count();
         self.leads().then(|| tolerated_failures(voters, self.reachable_voters().count()))
     }
 
-    /// Whether a member is reachable as known to this node. Always true for itself.
+    /// Returns whether a member is reachable as far as this node knows. Always true for itself.
     pub fn reachable(&self, raft_id: RaftId) -> bool {
         raft_id == self.own
             || self.peers.iter().any(|peer| peer.raft_id == raft_id && peer.reachable)
@@ -141,7 +143,7 @@ mod tests {
     /// A joiner has its members before its snapshot is durable and counts as applied, and possibly
     /// no change follows for a long time.
     #[test]
-    fn watchers_are_woken_when_the_first_thing_is_applied_and_not_by_each() {
+    fn watchers_are_woken_by_the_first_applied_entry_only() {
         let at = |applied_index| Status { applied_index, ..Status::default() };
         assert!(!at(7).differs_only_in_progress(&at(0)));
         assert!(at(8).differs_only_in_progress(&at(7)));

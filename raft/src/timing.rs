@@ -19,9 +19,10 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// For a group of Skep managers only: a new leader within two seconds, and mostly earlier (see
-    /// [`Transport::is_gone`](crate::Transport::is_gone)). The heartbeat interval is far above the
-    /// round trip of a data centre, and ten heartbeats fit into an election timeout.
+    /// Returns the timing for a group of Skep managers only. It elects a new leader within two
+    /// seconds, and usually sooner (see [`Transport::is_gone`](crate::Transport::is_gone)). The
+    /// heartbeat interval is far above the round trip of a data centre, and ten heartbeats fit into
+    /// an election timeout.
     pub const fn fast() -> Self {
         Timing {
             tick: Duration::from_millis(100),
@@ -31,8 +32,8 @@ impl Timing {
         }
     }
 
-    /// For a group with a stock SwarmKit manager. SwarmKit ticks once a second and does not support
-    /// pre-votes.
+    /// Returns the timing for a group with a stock SwarmKit manager. SwarmKit ticks once a second
+    /// and does not support pre-votes.
     pub const fn swarmkit() -> Self {
         Timing {
             tick: Duration::from_secs(1),
@@ -42,7 +43,7 @@ impl Timing {
         }
     }
 
-    /// The minimum time without a leader before a follower starts an election.
+    /// Returns the minimum time without a leader before a follower starts an election.
     pub fn election_timeout(&self) -> Duration {
         self.tick * self.election_ticks
     }

@@ -24,7 +24,8 @@ pub trait Transport: Send + Sync + 'static {
     /// follower would wait for ever.
     fn send(&self, to: &Member, message: raftpb::Message);
 
-    /// The members have changed or have become known. Close connections to removed members.
+    /// Called when the members have changed or have become known. The transport should close its
+    /// connections to removed members.
     fn members_changed(&self, members: &Membership, own: RaftId);
 
     /// Checks that a healthy manager of this cluster answers at an address. The implementation sets

@@ -57,8 +57,8 @@ pub fn message_to_wire(mut message: eraftpb::Message) -> raftpb::Message {
     }
 }
 
-/// Message types that members exchange have the same numbers on both sides. All others are
-/// rejected.
+/// Converts the type of a message that members exchange; these have the same numbers on both sides.
+/// Returns `None` for all other types.
 fn message_type_from_wire(kind: raftpb::MessageType) -> Option<eraftpb::MessageType> {
     use raftpb::MessageType as Wire;
 
@@ -140,7 +140,7 @@ pub fn attach_snapshot(message: &mut raftpb::Message, snapshot: Snapshot) {
     message.snapshot.get_or_insert_default().data = Some(snapshot.data);
 }
 
-/// A configuration of voters and learners; no other kind is used here.
+/// Builds a configuration of voters and learners. Joint configurations are not used here.
 pub fn conf_state(
     voters: impl IntoIterator<Item = RaftId>,
     learners: impl IntoIterator<Item = RaftId>,
@@ -151,7 +151,7 @@ pub fn conf_state(
     out
 }
 
-/// A snapshot for the library.
+/// Converts a snapshot to the library's type.
 pub fn snapshot_to_raft(meta: &SnapshotMeta, data: Bytes) -> eraftpb::Snapshot {
     let mut out = eraftpb::Snapshot::default();
     out.mut_metadata().index = meta.index;
@@ -161,7 +161,7 @@ pub fn snapshot_to_raft(meta: &SnapshotMeta, data: Bytes) -> eraftpb::Snapshot {
     out
 }
 
-/// A snapshot for the log store.
+/// Converts a snapshot to the log store's type.
 pub fn snapshot_from_raft(snapshot: &eraftpb::Snapshot) -> Snapshot {
     let metadata = snapshot.get_metadata();
     let voters = metadata.get_conf_state().get_voters().iter().map(|id| RaftId(*id)).collect();
@@ -171,7 +171,7 @@ pub fn snapshot_from_raft(snapshot: &eraftpb::Snapshot) -> Snapshot {
     }
 }
 
-/// An entry for the log store.
+/// Converts an entry to the log store's type.
 pub fn entry_from_raft(entry: &eraftpb::Entry) -> Entry {
     let kind = match entry.get_entry_type() {
         eraftpb::EntryType::EntryNormal => EntryKind::Normal,
@@ -181,7 +181,7 @@ pub fn entry_from_raft(entry: &eraftpb::Entry) -> Entry {
     Entry { index: entry.index, term: entry.term, kind, data: entry.data.clone() }
 }
 
-/// An entry for the library.
+/// Converts an entry to the library's type.
 pub fn entry_to_raft(entry: Entry) -> eraftpb::Entry {
     let mut out = eraftpb::Entry::default();
     out.set_entry_type(match entry.kind {
@@ -195,13 +195,13 @@ pub fn entry_to_raft(entry: Entry) -> eraftpb::Entry {
     out
 }
 
-/// The hard state for the log store.
+/// Converts the hard state to the log store's type.
 pub fn hard_state_from_raft(state: &eraftpb::HardState) -> HardState {
     let vote = (state.vote != raft::INVALID_ID).then_some(RaftId(state.vote));
     HardState { term: state.term, vote, commit: state.commit }
 }
 
-/// The hard state for the library.
+/// Converts the hard state to the library's type.
 pub fn hard_state_to_raft(state: &HardState) -> eraftpb::HardState {
     eraftpb::HardState {
         term: state.term,

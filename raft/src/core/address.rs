@@ -24,12 +24,13 @@ const MOVED_MAX: usize = 128;
 
 #[derive(Debug)]
 struct MovedMember {
-    /// The address in the membership at that time; empty if the member was unknown.
+    /// The member's address in the membership when it announced the new one; empty if the member
+    /// was unknown.
     known: String,
     announced: String,
 }
 
-/// See the module.
+/// The new addresses that members have announced and that the membership does not have yet.
 #[derive(Debug, Default)]
 pub struct Addresses {
     moved: BTreeMap<RaftId, MovedMember>,
@@ -47,7 +48,8 @@ impl Addresses {
         self.moved.insert(member, MovedMember { known: known.to_owned(), announced });
     }
 
-    /// The address that the member has announced, if it is newer than `known`, the membership's.
+    /// Returns the address that the member has announced, if it is newer than `known`, its address
+    /// in the membership.
     pub fn newer(&self, member: RaftId, known: &str) -> Option<&str> {
         let moved = self.moved.get(&member).filter(|moved| moved.known == known)?;
         Some(&moved.announced)
@@ -110,7 +112,7 @@ impl Core {
     }
 }
 
-/// Whether an entry may change a member's address.
+/// Returns whether an entry may change a member's address.
 pub fn changes_members(entry: &Entry) -> bool {
     entry.get_entry_type() == EntryType::EntryConfChange
 }
@@ -124,8 +126,8 @@ fn decode(from: RaftId, context: &[u8]) -> Option<String> {
     (!member.addr.is_empty()).then_some(member.addr)
 }
 
-/// The address in a vote request, if any. `None` for other messages, and for senders that do not
-/// include it, such as SwarmKit's managers.
+/// Returns the sender's address from a vote request. Returns `None` for other messages, and for
+/// senders that do not include it, such as SwarmKit's managers.
 pub fn candidate_addr(message: &raftpb::Message) -> Option<String> {
     use raftpb::MessageType::{MsgPreVote, MsgVote};
     let asks = matches!(message.r#type(), MsgVote | MsgPreVote);
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_member_says_counts_until_the_membership_says_something_new() {
+    fn an_announced_address_is_used_until_the_membership_changes() {
         let mut addresses = Addresses::default();
         let member = RaftId(7);
         assert_eq!(addresses.newer(member, "a:1"), None);
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_do_not_fill_the_memory() {
+    fn the_number_of_remembered_addresses_is_bounded() {
         let mut addresses = Addresses::default();
         for id in 1..1_000 {
             addresses.record(RaftId(id), "", "a:1".to_owned());

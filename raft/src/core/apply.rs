@@ -10,6 +10,8 @@ use crate::{Committed, Membership, RaftId, Snapshot, StopReason, conf_change::Co
 impl Core {
     pub(super) fn apply(&mut self, entries: Vec<Entry>) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
+
+        // Consecutive proposals go to the state machine in one event. A conf change ends the run.
         let mut run = Vec::new();
         for entry in entries {
             self.snapshots.count(&entry);
@@ -35,6 +37,7 @@ impl Core {
                 }
             }
         }
+
         self.flush_run(&mut run);
         self.raw.advance_apply_to(last);
         self.override_election_timeout();
@@ -96,7 +99,8 @@ impl Core {
         self.out.events.push(Event::Restore { index, data });
     }
 
-    /// The state machine was restored from a leader's snapshot with this membership.
+    /// Adopts the membership from a leader's snapshot, after the state machine was restored from
+    /// it.
     pub fn restored(&mut self, membership: Membership) {
         self.membership = Arc::new(membership);
         self.out.events.push(Event::Members(self.membership.clone()));
@@ -105,7 +109,7 @@ impl Core {
         }
     }
 
-    /// A leader's snapshot is durable and counts as applied.
+    /// Marks a leader's snapshot as applied, now that it is durable.
     pub(super) fn installed(&mut self, index: u64) {
         if self.raw.raft.raft_log.applied < index {
             self.raw.advance_apply_to(index);

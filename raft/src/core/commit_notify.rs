@@ -37,8 +37,8 @@ impl CommitNotifier {
 }
 
 impl Core {
-    /// Whether this member leads, and some follower could apply a committed entry but has not been
-    /// notified of the commit.
+    /// Returns whether this member leads, and some follower could apply a committed entry but has
+    /// not been notified of the commit.
     pub fn commits_unsent(&self) -> bool {
         self.unsent_peers().next().is_some()
     }
@@ -54,8 +54,8 @@ impl Core {
         }
     }
 
-    /// Followers that are up to date but not notified. The others learn of commits with the entries
-    /// that they still need.
+    /// Returns the followers that are up to date but have not been sent the commit index. Lagging
+    /// followers receive it with the entries that they still need.
     fn unsent_peers(&self) -> impl Iterator<Item = u64> {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader && !self.ended;

@@ -17,9 +17,10 @@ const REMOTE_READS_MAX: usize = 1024;
 /// once accepted, cannot be taken back.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
-/// Consecutive heartbeats with a commit index beyond the log that prove lost entries. More than
-/// one, since a single message proves little, and few enough to stop well before this member would
-/// campaign: as a leader it would not know what it had acknowledged.
+/// Number of consecutive heartbeats with a commit index beyond the log after which this member
+/// concludes that it has lost entries. More than one, since a single message proves little, and few
+/// enough to stop well before this member would campaign: as a leader it would not know what it had
+/// acknowledged.
 const LOST_ENTRIES_HEARTBEATS: u32 = 3;
 
 impl Core {
@@ -41,14 +42,15 @@ impl Core {
         }
     }
 
-    /// Whether this member leads, and the sender has acknowledged in this term what it now rejects.
+    /// Returns whether this member leads, and the sender rejects an entry that it has already
+    /// acknowledged in this term.
     fn has_acknowledged(&self, message: &Message) -> bool {
         let raft = &self.raw.raft;
         let matched = raft.prs().get(message.from).map_or(0, |progress| progress.matched);
         raft.state == StateRole::Leader && message.term == raft.term && message.index <= matched
     }
 
-    /// Whether the library may process this message. `Err` says why not.
+    /// Checks that the library may process this message. The error is the reason for refusing it.
     pub(super) fn guard(&self, message: &Message) -> Result<(), &'static str> {
         let raft = &self.raw.raft;
         let last = raft.raft_log.last_index();

@@ -1,15 +1,16 @@
 //! Notices early that the leader is gone, so that its followers need not wait for an election
 //! timeout.
 //!
-//! Two signs make a follower suspicious: its connection to the leader has closed, or several
-//! heartbeats are missing. A leader that is busy, frozen or behind a bad link shows them too. So
-//! the driver checks the leader's address ([`Output::check_leader`](super::Output::check_leader)):
-//! the system there answers however busy the process is. Only if the process is gone, or nothing
-//! answers, this member gives up the leader and campaigns.
+//! A follower suspects a failure when its connection to the leader closes, or when several
+//! heartbeats are missing. A leader that is busy, frozen or behind a bad link causes the same
+//! symptoms. So the driver checks the leader's address
+//! ([`Output::check_leader`](super::Output::check_leader)): the operating system there answers
+//! however busy the process is. This member gives up the leader and campaigns only if the process
+//! is gone, or nothing answers.
 //!
-//! That needs pre-votes: members that still follow the leader do not answer a candidate, and the
-//! leader's next heartbeat ends its campaign. Without pre-votes, as beside stock managers, there
-//! are no checks.
+//! This requires pre-votes: members that still follow the leader do not answer a candidate, and the
+//! leader's next heartbeat ends the campaign. Without pre-votes, as in a group with stock managers,
+//! the leader is not checked.
 
 use raft::{
     INVALID_ID, StateRole,
@@ -19,22 +20,22 @@ use raft::{
 use super::{Campaign, Core};
 use crate::RaftId;
 
-/// Missing heartbeats before the leader's address is checked. A lost packet may cost as many; then
-/// the leader answers.
+/// Number of missing heartbeats after which the leader's address is checked. One lost packet can
+/// delay that many, but then the leader passes the check.
 const MISSING_HEARTBEATS: u32 = 3;
 
-/// The largest group in which a member campaigns as soon as another one asks for a vote with a
-/// shorter log. In a larger group, several would do so at once, and split the votes.
+/// The largest group in which a member campaigns as soon as a candidate with a shorter log asks for
+/// its vote. In a larger group, several members would do so at once, and split the votes.
 const SMALL_GROUP: usize = 3;
 
-/// See the module.
+/// A follower's state for detecting a dead leader early and for replacing it.
 #[derive(Debug, Default)]
 pub struct LeaderCheck {
     /// The check in progress.
     running: Option<Check>,
-    /// Ticks since the last one that came late.
+    /// Ticks since the last late tick.
     punctual_ticks: u32,
-    /// The tick of this member's own campaign, if nobody else wins before.
+    /// The tick at which this member campaigns, unless another one has won by then.
     campaign_at: Option<u64>,
     /// The last pre-vote request that this member did not answer because it had a leader. The
     /// candidate may have noticed first that the leader is gone.
@@ -71,8 +72,8 @@ impl Core {
         }
     }
 
-    /// Reports that the next tick comes late: this process, or its machine, was too busy. What the
-    /// leader sent meanwhile may not have been read yet.
+    /// Reports that the next tick is late because this process, or its machine, was too busy.
+    /// Messages that the leader sent meanwhile may not have been read yet.
     pub fn tick_is_late(&mut self) {
         self.leader_check.punctual_ticks = 0;
     }
@@ -93,7 +94,8 @@ impl Core {
         }
     }
 
-    /// Whether this member can judge its leader: it follows one, and could campaign itself.
+    /// Returns whether this member may check its leader: it follows one, uses pre-votes, and could
+    /// campaign itself.
     fn may_check(&self) -> bool {
         let raft = &self.raw.raft;
         let follows = raft.state == StateRole::Follower && raft.leader_id != INVALID_ID;
@@ -128,7 +130,7 @@ impl Core {
         }
         // Without pre-votes, a second candidate would stop the first one.
         if self.raw.raft.pre_vote {
-            // The present tick may be nearly over.
+            // Wait one extra tick, because the current one may be nearly over.
             self.leader_check.campaign_at = Some(self.ticks + 1 + earlier as u64);
         }
         if let Some((_, request)) = unanswered {
@@ -140,7 +142,9 @@ impl Core {
         }
     }
 
-    /// Handles what raft does not do with a pre-vote request: see [`LeaderCheck`].
+    /// Handles a pre-vote request in ways that raft does not (see [`LeaderCheck`]). While this
+    /// member has a leader, it saves the request to answer it later. In a small group, it starts
+    /// its own scheduled campaign at once if the candidate's log is behind.
     pub(super) fn note_pre_vote(&mut self, message: &Message) {
         if message.get_msg_type() != MessageType::MsgRequestPreVote {
             return;

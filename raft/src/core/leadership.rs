@@ -16,7 +16,7 @@ use crate::{Epoch, PROPOSAL_BYTES_MAX, Refusal, Ticket, wire};
 /// responds.
 const APPENDS_PER_ROUND_MAX: usize = 64;
 
-/// See the module.
+/// This member's raft role, its open epoch, and its proposals in flight.
 #[derive(Debug, Default)]
 pub struct Leadership {
     role: StateRole,
@@ -43,8 +43,8 @@ impl Leadership {
         self.tickets.len()
     }
 
-    /// The ticket of an entry that has just committed, if it was proposed here and leadership was
-    /// not lost since.
+    /// Removes and returns the ticket of an entry that has just committed, if it was proposed here
+    /// and leadership was not lost since.
     pub fn take_ticket(&mut self, index: u64) -> Option<Ticket> {
         while let Some((at, ticket)) = self.tickets.front().copied() {
             if at > index {
@@ -60,7 +60,7 @@ impl Leadership {
 }
 
 impl Core {
-    /// The open epoch.
+    /// Returns the open epoch, if any.
     pub fn epoch(&self) -> Option<Epoch> {
         self.leadership.epoch
     }
@@ -73,6 +73,8 @@ impl Core {
             self.out.events.extend(proposals.map(|(ticket, _)| Event::Refused(ticket, why)));
             return;
         }
+
+        // Accept proposals up to the first one that exceeds a limit.
         let mut taken = Vec::new();
         let mut entries = Vec::new();
         let mut bytes = self.raw.raft.uncommitted_size();
@@ -92,7 +94,10 @@ impl Core {
             }
             break;
         }
+
         self.propose_entries(taken, entries, &mut refusal);
+
+        // Later proposals build on the refused one, so they are refused too and the epoch ends.
         if let Some((ticket, why)) = refusal {
             self.out.events.push(Event::Refused(ticket, why));
             let rest = proposals.map(|(ticket, _)| Event::Refused(ticket, Refusal::StaleEpoch));
@@ -128,8 +133,9 @@ impl Core {
         self.fill_appends();
     }
 
-    /// Raft sends one append per follower and round, but a round can hold more than one message's
-    /// worth of entries.
+    /// Sends further appends until each follower has been sent the whole log or is paused. Raft
+    /// sends only one per follower and round, but a round can hold more entries than fit into one
+    /// message.
     fn fill_appends(&mut self) {
         let raft = &mut self.raw.raft;
         let own = raft.id;
@@ -154,12 +160,12 @@ impl Core {
         self.end_epoch(Refusal::StaleEpoch);
     }
 
-    /// Number of proposals in flight.
+    /// Returns the number of proposals in flight.
     pub fn in_flight(&self) -> usize {
         self.leadership.in_flight()
     }
 
-    /// Opens no further epoch: the node is stopping.
+    /// Ends the open epoch and prevents new ones, because the node is stopping.
     pub fn close(&mut self) {
         self.leadership.closing = true;
         self.end_epoch(Refusal::ShuttingDown);
@@ -224,8 +230,8 @@ impl Core {
         self.learners_lost_leadership();
     }
 
-    /// Appends a conf change and returns its index. Not as a proposal, since the library would read
-    /// it, and it refuses the wire's type for learners.
+    /// Appends a conf change to the log and returns its index. It bypasses raft's proposal path,
+    /// where the library would decode the change and refuse the wire's type for learners.
     pub(super) fn append_conf_change(&mut self, data: Bytes) -> Option<u64> {
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader || raft.has_pending_conf() {

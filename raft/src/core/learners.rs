@@ -17,10 +17,10 @@ use crate::{Member, RaftId, membership::check_join};
 const SILENCE_ELECTIONS_MAX: u64 = 300;
 
 /// Election timeouts that a learner may take to catch up: ten minutes, or a hundred with SwarmKit's
-/// ticks. Enough for the largest snapshot on a slow line.
+/// ticks. Enough for the largest snapshot on a slow link.
 const CATCH_UP_ELECTIONS_MAX: u64 = 600;
 
-/// A learner as its leader sees it.
+/// The leader's record of a learner's catch-up progress.
 #[derive(Clone, Copy, Debug)]
 struct Progress {
     /// The last entry at the beginning of the round.
@@ -30,15 +30,15 @@ struct Progress {
     heard_tick: u64,
 }
 
-/// See the module. Empty on a member that does not lead.
+/// The catch-up progress of all learners. Empty on a member that does not lead.
 #[derive(Debug, Default)]
 pub struct Learners {
     progress: BTreeMap<RaftId, Progress>,
 }
 
 impl Core {
-    /// A learner that keeps up, if the group has a quorum with its vote. Called when no other
-    /// change is in progress.
+    /// Returns a learner that has caught up, if the group would have a quorum after promoting it.
+    /// Called when no other change is in progress.
     pub(super) fn caught_up_learner(&mut self) -> Option<Member> {
         if self.leadership.epoch().is_none() || self.membership.learners().len() == 0 {
             return None;
@@ -51,8 +51,8 @@ impl Core {
         membership.get(ready).cloned()
     }
 
-    /// Ends the learner's round if it has everything that the round is about, and says whether that
-    /// was quick.
+    /// Returns whether the learner is reachable and has completed its round within an election
+    /// timeout. Starts a new round if it has completed the current one but does not qualify.
     fn keeps_up(&mut self, learner: RaftId) -> bool {
         let now = self.ticks;
         let target = self.raw.raft.raft_log.last_index();
@@ -63,7 +63,7 @@ impl Core {
             return false;
         }
         let quick = now - progress.round_tick < u64::from(self.config.timing.election_ticks);
-        // What is known of a silent one is old, however complete it was.
+        // The recorded progress of an unreachable learner is stale, however complete it was.
         if quick && self.peers.reachable_ticks(learner).is_some() {
             return true;
         }
@@ -85,7 +85,8 @@ impl Core {
             if now - progress.heard_tick > SILENCE_ELECTIONS_MAX * election
                 || now - progress.first_tick > CATCH_UP_ELECTIONS_MAX * election
             {
-                // Not again with the next tick: the removal may have to wait for another change.
+                // Reset the timers so that the next tick does not request the removal again: it may
+                // have to wait for another change.
                 (progress.heard_tick, progress.first_tick) = (now, now);
                 hopeless.push(*learner);
             }

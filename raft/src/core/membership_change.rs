@@ -35,7 +35,7 @@ enum ChangeKind {
     Join {
         node_id: String,
         addr: String,
-        /// A new member is a learner first.
+        /// Whether a new member joins as a learner.
         learns: bool,
     },
     Remove {
@@ -64,7 +64,7 @@ enum Phase {
     Proposed { index: u64, term: u64, raft_id: RaftId },
 }
 
-/// See the module.
+/// The queue of membership changes, and the one in progress.
 #[derive(Debug, Default)]
 pub struct MembershipChanges {
     waiting: VecDeque<Change>,
@@ -105,7 +105,7 @@ impl Core {
         }
     }
 
-    /// The result of a joiner's health check.
+    /// Reports the result of a joiner's health check.
     pub fn probed(&mut self, request: RequestId, outcome: Result<(), ProbeError>) {
         let Some((change, Phase::Probing)) = self.changes.current.take_if(|(change, phase)| {
             change.request == Some(request) && matches!(phase, Phase::Probing)
@@ -129,6 +129,7 @@ impl Core {
                 Change { request: None, kind: ChangeKind::Promote, since_tick: self.ticks };
             self.propose_change(change, ConfChange::Add(member), raft_id);
         }
+
         while self.changes.current.is_none() {
             let Some(change) = self.changes.waiting.pop_front() else { return };
             // The rules count the reachable members, and one with a stalled disk must not count.
@@ -136,10 +137,12 @@ impl Core {
                 self.wake();
                 return self.changes.waiting.push_front(change);
             }
+
             if self.leadership.epoch().is_none() {
                 self.refuse(&change, MembershipError::NotLeader);
                 continue;
             }
+
             match change.kind.clone() {
                 ChangeKind::Join { node_id, addr, .. } => {
                     if node_id.len() > NAME_BYTES_MAX || addr.len() > NAME_BYTES_MAX {
@@ -167,7 +170,7 @@ impl Core {
         }
     }
 
-    /// Whether a quorum of the voters other than `leaving` has stored the entry at `index`.
+    /// Returns whether a quorum of the voters other than `leaving` has stored the entry at `index`.
     fn quorum_has(&self, index: u64, leaving: RaftId) -> bool {
         let others = || self.membership.voters().filter(|member| member.raft_id != leaving);
         let has_entry = |member: &&Member| {
@@ -177,12 +180,12 @@ impl Core {
         others().filter(has_entry).count() >= quorum(others().count())
     }
 
-    /// Decides about a joiner that has passed its health check.
+    /// Adds, updates or refuses a joiner that has passed its health check.
     fn admit(&mut self, change: Change, node_id: String, addr: String, learns: bool) {
         let present = self.membership.by_node(&node_id).cloned();
         match present {
-            // A learner joins again, now with a program that does not know learners. It gets its
-            // vote at once.
+            // A learner joins again, now from a version that does not support learners. It is
+            // promoted at once.
             Some(member) if !learns && self.membership.is_learner(member.raft_id) => {
                 let member = Member { addr, ..member };
                 let raft_id = member.raft_id;
@@ -249,7 +252,8 @@ impl Core {
         }
     }
 
-    /// A conf change was applied, possibly the one in progress.
+    /// Completes the change in progress and answers its request, if it is the conf change that was
+    /// just applied at index `at`.
     pub(super) fn change_applied(
         &mut self,
         at: u64,
@@ -288,8 +292,9 @@ impl Core {
         }
     }
 
-    /// Times out changes. Queued changes and health checks end. A change in the log stays, because
-    /// the next one must wait for it, but its requester is told.
+    /// Times out changes. Queued changes and health checks are cancelled. A change that is already
+    /// in the log stays in progress, because the next one must wait for it, but its requester gets
+    /// a timeout error.
     pub(super) fn tick_changes(&mut self) {
         let limit = TIMEOUT_ELECTIONS * u64::from(self.config.timing.election_ticks);
         let now = self.ticks;
@@ -328,7 +333,7 @@ impl Core {
     }
 }
 
-/// 63 random bits, never zero, as in SwarmKit.
+/// Returns a raft id of 63 random bits, never zero, as in SwarmKit.
 pub fn random_raft_id(rng: &mut impl rand::Rng) -> RaftId {
     RaftId(rng.random_range(1..=i64::MAX as u64))
 }

@@ -5,9 +5,9 @@
 //! sends vote requests to the members it knows, and ignores the votes. A member that knows of the
 //! removal says so, and the others learn the joiner's address.
 //!
-//! A member that does not know its leader, which has joined while it was away, sends the same
-//! requests. It can answer only when the transport has asked another member for the address, and
-//! these requests show the transport whom it can ask.
+//! A member whose leader joined while it was away does not know the leader's address, and sends the
+//! same requests. It can answer the leader only after the transport has asked another member for
+//! the address, and these requests tell the transport which members it can ask.
 
 use raft::{
     StateRole,

@@ -12,7 +12,7 @@
 //!    same output, so its own fsync and those of its followers run in parallel.
 //! 3. [`Output::events`]: handle in order. [`Event::Apply`] counts as applied at the next call to
 //!    the core.
-//! 4. [`Output::check_leader`]: begin the check, and report its result whenever it is there.
+//! 4. [`Output::check_leader`]: begin the check, and report its result when it completes.
 //!
 //! If [`Core::commits_unsent`] is true afterwards, the driver calls [`Core::notify_commits`] a
 //! moment later.
@@ -73,7 +73,8 @@ pub struct Core {
     rng: StdRng,
     ticks: u64,
     membership: Arc<Membership>,
-    /// The members that a joiner was told of, for addresses that the membership does not have yet.
+    /// The members that the leader reported when this member joined. They supply addresses that the
+    /// membership does not have yet.
     initial_peers: Membership,
     addresses: address::Addresses,
     jitter: Jitter,
@@ -101,7 +102,7 @@ enum Campaign {
     No,
     /// After a start, when all committed entries are applied: only if this is the sole voter.
     IfAlone,
-    /// If no leader has been heard from by then.
+    /// Only if no leader is known by the time the campaign can start.
     WithoutLeader,
     Wanted,
 }
@@ -118,10 +119,10 @@ struct Jitter {
 }
 
 impl Jitter {
-    /// The spread of the time until the next campaign, in election timeouts. Distant members
-    /// collide if they start campaigns within one message latency of each other, and a member whose
-    /// log is behind can keep the only eligible candidate from winning. So the spread grows with
-    /// each lost election.
+    /// Returns the spread of the time until the next campaign, in election timeouts. Distant
+    /// members collide if they start campaigns within one message latency of each other, and a
+    /// member whose log is behind can keep the only eligible candidate from winning. So the spread
+    /// grows with each lost election.
     fn spread(&mut self, (term, role, leader): (u64, StateRole, u64)) -> usize {
         let (drawn_term, drawn_role, _) = self.drawn_for;
         if leader != raft::INVALID_ID {
@@ -140,8 +141,8 @@ impl Jitter {
 }
 
 impl Core {
-    /// A member from its restored log (see [`prepare`]). The state machine already holds the
-    /// snapshot; entries committed after it are in the first [`ready`](Self::ready).
+    /// Creates a member from its restored log (see [`prepare`]). The state machine already holds
+    /// the snapshot; entries committed after it are in the first [`ready`](Self::ready).
     pub fn new(config: Config, restored: Restored) -> Result<Core, StartError> {
         let timing = config.timing;
         let own = restored.identity.own.raft_id;
@@ -163,6 +164,7 @@ impl Core {
         };
         let raw = RawNode::new(&raft_config, restored.log, &slog_bridge::logger())
             .map_err(|error| StartError::Config(error.to_string()))?;
+
         let mut rng = StdRng::seed_from_u64(config.seed ^ own.0);
         let first_read = rng.random();
         let mut core = Core {
@@ -195,6 +197,7 @@ impl Core {
             rng,
             config,
         };
+
         core.override_election_timeout();
         core.note_logged_addresses();
         core.out.events.push(Event::Members(core.membership.clone()));
@@ -254,7 +257,8 @@ impl Core {
         self.override_election_timeout();
     }
 
-    /// Reports that a message to a member was delivered. A leader waits for the answer instead.
+    /// Reports that a message to a member was delivered. A leader ignores this, and relies on the
+    /// member's own responses instead.
     pub fn report_reachable(&mut self, to: RaftId) {
         if !self.is_leader() && to != self.own && self.membership.get(to).is_some() {
             self.peers.mark_reachable(to);
@@ -274,43 +278,43 @@ impl Core {
         self.end(StopReason::Removed);
     }
 
-    /// This member's id.
+    /// Returns this member's raft id.
     pub fn own(&self) -> RaftId {
         self.own
     }
 
-    /// The members, as of the last applied entry.
+    /// Returns the membership as of the last applied entry.
     pub fn membership(&self) -> &Arc<Membership> {
         &self.membership
     }
 
-    /// Whether this member is raft's leader, caught up or not.
+    /// Returns whether this member is raft's leader, caught up or not.
     pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Whether the core has ended (it was removed, or raft failed) and does nothing more.
+    /// Returns whether the core has ended (it was removed, or raft failed) and does nothing more.
     pub fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// The member's status. It does not include disk usage.
+    /// Returns the member's status, without disk usage.
     pub fn status(&self) -> crate::Status {
         view::status(self)
     }
 
-    /// A member's address, from the membership or from what this member was told when it joined.
+    /// Looks up a member in the membership, or among the peers reported when this member joined.
     fn locate(&self, raft_id: RaftId) -> Option<&Member> {
         if self.membership.is_removed(raft_id) {
             return None;
         }
         let (known, told) = (self.membership.get(raft_id), self.initial_peers.get(raft_id));
-        // A membership without this member is older than what it was told.
+        // A membership that lacks this member predates the join, so the reported peers are newer.
         if self.membership.get(self.own).is_some() { known.or(told) } else { told.or(known) }
     }
 
-    /// A member with its newest address, which may be empty: a lagging member may not know the
-    /// leader's address yet, and unless it can respond, it never learns it.
+    /// Returns a member with its newest known address. The address may be empty: a lagging member
+    /// may not know the leader's address yet, and it never learns it unless it can respond.
     fn destination(&self, raft_id: RaftId) -> Member {
         let unknown = || Member { raft_id, node_id: String::new(), addr: String::new() };
         let mut member = self.locate(raft_id).cloned().unwrap_or_else(unknown);
@@ -334,9 +338,10 @@ impl Core {
         raft.set_randomized_election_timeout(self.jitter.ticks);
     }
 
-    /// Whether a campaign may start. Not while a snapshot is being installed, because raft would
-    /// look for entries that are gone. And not, in a group of one, before the last entries are
-    /// durable: the member would win at once, and lead with a log that it may still lose.
+    /// Returns whether a campaign may start. It may not while a snapshot is being installed,
+    /// because raft would look for entries that are gone. In a group of one it also waits until the
+    /// last entries are durable: the member would win at once, and lead with a log that it may
+    /// still lose.
     fn may_campaign(&self) -> bool {
         !self.writes.installing() && (!self.raw.raft.prs().is_singleton() || self.all_persisted())
     }
@@ -393,7 +398,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_goes_on_losing_gives_the_others_more_time() {
+    fn the_election_timeout_spread_grows_with_each_lost_election() {
         use StateRole::{Candidate, Follower, PreCandidate};
         let mut jitter = Jitter { drawn_for: (1, Follower, 0), ticks: 0, campaigns: 0 };
         let mut spread = |term, role, leader| {

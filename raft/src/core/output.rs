@@ -27,9 +27,10 @@ pub struct Envelope {
 /// A write to make durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
-    /// Its number, increasing by one. Reporting a number also reports all earlier ones.
+    /// The sequence number of the write. Reporting a number as durable also reports all earlier
+    /// ones.
     pub number: u64,
-    /// What to write.
+    /// The data to write.
     pub batch: Batch,
 }
 
@@ -52,7 +53,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Whether there is nothing to do.
+    /// Returns whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.send.is_empty()
             && self.send_snapshot.is_empty()

@@ -1,4 +1,4 @@
-//! Which peers the group can count on.
+//! Tracks which peers are reachable and store entries.
 //!
 //! A leader judges by what a peer itself sends, and by its replication progress. A delivered
 //! message proves too little: another member may have the address now, or the peer's disk may hang.
@@ -12,19 +12,19 @@ use crate::RaftId;
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     answers: bool,
-    /// It lacks entries, and has stored none for too long.
+    /// Whether the peer lacks entries, and has stored none for too long.
     is_stalled: bool,
     heard_tick: u64,
     since_tick: u64,
     matched: u64,
-    /// When it last had the whole log, or stored more of it.
+    /// The last tick at which the peer had the whole log, or stored more of it.
     progress_tick: u64,
     /// See [`PeerStatus::silent_for`](crate::PeerStatus::silent_for).
     silent_for: Duration,
     mode: Mode,
 }
 
-/// See the module.
+/// The reachability and replication progress of each peer.
 #[derive(Debug, Default)]
 pub struct Peers {
     peers: BTreeMap<RaftId, Peer>,
@@ -32,7 +32,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// The peer has shown that it is alive.
+    /// Records that the peer has shown a sign of life.
     pub fn mark_reachable(&mut self, raft_id: RaftId) {
         let now = self.now;
         let peer =
@@ -55,26 +55,26 @@ impl Peers {
         }
     }
 
-    /// A message to the peer was lost.
+    /// Records that a message to the peer was lost.
     pub fn unreachable(&mut self, raft_id: RaftId) {
         if let Some(peer) = self.peers.get_mut(&raft_id) {
             peer.answers = false;
         }
     }
 
-    /// The peer was removed.
+    /// Forgets a peer that was removed from the group.
     pub fn forget(&mut self, raft_id: RaftId) {
         self.peers.remove(&raft_id);
     }
 
-    /// The peer's log matches the leader's up to `matched`.
+    /// Records that the peer's log matches the leader's up to `matched`.
     pub fn mark_progress(&mut self, raft_id: RaftId, matched: u64) {
         if let Some(peer) = self.peers.get_mut(&raft_id).filter(|peer| peer.matched != matched) {
             (peer.matched, peer.progress_tick, peer.is_stalled) = (matched, self.now, false);
         }
     }
 
-    /// Records what the peer has said in an answer to this leader.
+    /// Records the quiet mode that the peer has reported in a response to this leader.
     pub fn set_mode(&mut self, raft_id: RaftId, mode: Mode) {
         if let Some(peer) = self.peers.get_mut(&raft_id) {
             peer.mode = mode;
@@ -89,17 +89,18 @@ impl Peers {
         self.peers.get(&raft_id).is_some_and(|peer| peer.heard_tick >= tick)
     }
 
-    /// How long a leader could not count on the peer.
+    /// Returns how long the peer has been silent or stalled, as seen by this leader.
     pub fn silent_for(&self, raft_id: RaftId) -> Duration {
         self.peers.get(&raft_id).map_or(Duration::ZERO, |peer| peer.silent_for)
     }
 
-    /// Whether the peer answers, but stores no entries.
+    /// Returns whether the peer answers, but stores no entries.
     pub fn is_stalled(&self, raft_id: RaftId) -> bool {
         self.peers.get(&raft_id).is_some_and(|peer| peer.answers && peer.is_stalled)
     }
 
-    /// Ticks for which the peer has been reachable without interruption.
+    /// Returns for how many ticks the peer has been reachable without interruption, or `None` if it
+    /// is unreachable or stalled.
     pub fn reachable_ticks(&self, raft_id: RaftId) -> Option<u64> {
         let peer = self.peers.get(&raft_id).filter(|peer| peer.answers && !peer.is_stalled)?;
         Some(self.now - peer.since_tick)
@@ -107,8 +108,9 @@ impl Peers {
 }
 
 impl Core {
-    /// A leader hears from every member with each heartbeat, so one that is silent for an election
-    /// timeout is unreachable. A pause does not count. The others expect nothing.
+    /// Updates the reachability of all peers on a leader. Every member answers each heartbeat, so
+    /// one that is silent for an election timeout is unreachable. Paused ticks do not count.
+    /// Members that do not lead expect no messages from their peers.
     pub(super) fn tick_peers(&mut self, is_paused: bool) {
         self.peers.now += 1;
         let (now, leads, timing) = (self.peers.now, self.is_leader(), self.config.timing);
@@ -120,7 +122,7 @@ impl Core {
                     (Duration::ZERO, now, false);
                 continue;
             };
-            // Learners have their own time to catch up.
+            // Learners have a separate deadline for catching up, so they never count as stalled.
             if progress.matched >= raft.raft_log.last_index()
                 || self.membership.is_learner(*raft_id)
             {

@@ -1,13 +1,13 @@
 //! A quiet group: while nothing is written, the leader sends one heartbeat in an election timeout.
 //!
-//! Such a heartbeat announces a pause, in which the follower's election timer stands still. The
-//! leader's own timer stands still once all members have answered. After the pause, both count as
-//! always, so a leader or follower that falls silent is noticed at most one pause later. A closed
+//! Such a heartbeat announces a pause, during which the follower's election timer is stopped. The
+//! leader's own timer stops once all members have answered. After the pause, both timers run as
+//! usual, so a leader or follower that falls silent is noticed at most one pause later. A closed
 //! connection is handled at once. Pauses only delay timers, and so cannot break raft's safety.
 //!
-//! Heartbeats and their answers do not use the field `reject_hint`. Here it has the ticks of the
-//! pause in a heartbeat, and [`AWAKE`] or [`QUIET`] in an answer. Members that leave it empty, such
-//! as those of earlier releases, keep the group awake.
+//! Raft does not use the field `reject_hint` in heartbeats and their responses. Here it carries the
+//! length of the pause in ticks in a heartbeat, and [`AWAKE`] or [`QUIET`] in a response. Members
+//! that leave it empty, such as those of earlier releases, keep the group awake.
 
 use raft::{
     StateRole,
@@ -21,26 +21,26 @@ use crate::RaftId;
 /// deployment follow each other more closely.
 const IDLE_ELECTIONS: u64 = 5;
 
-/// The follower knows pauses, and its leader has not announced one.
+/// In a heartbeat response: the follower supports pauses, and its leader has not announced one.
 const AWAKE: u64 = 1;
-/// The follower's last heartbeat has announced a pause.
+/// In a heartbeat response: the last heartbeat that the follower received announced a pause.
 const QUIET: u64 = 2;
 
-/// What a follower has said in its last answer.
+/// The quiet mode that a follower has reported in its last response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// It does not know pauses.
+    /// The follower does not support pauses.
     #[default]
     Unsupported,
     Awake,
-    /// It checks its disk only every few minutes.
+    /// The follower is paused, and checks its disk only every few minutes.
     Quiet,
 }
 
-/// See the module.
+/// This member's state for entering and leaving quiet mode.
 #[derive(Debug, Default)]
 pub struct Quiet {
-    /// When this member last had a reason not to be a quiet leader.
+    /// The last tick at which this member was not an idle leader, or was woken.
     busy_tick: u64,
     /// The end of the log at the last tick.
     last_index: u64,
@@ -56,7 +56,7 @@ struct Pause {
     ticks: u64,
 }
 
-/// The parts of a message that matter here. Raft consumes the message itself.
+/// A copy of the message fields that quiet mode needs, because raft consumes the message itself.
 pub struct Received {
     kind: MessageType,
     from: u64,
@@ -78,8 +78,9 @@ impl Received {
 }
 
 impl Core {
-    /// The number of coming ticks in which this member sends nothing by itself. The driver may
-    /// deliver them late, all at once: before any other input, and at the latest with the next one.
+    /// Returns the number of upcoming ticks in which this member sends nothing by itself. The
+    /// driver may deliver these ticks late and all at once, but before any other input, and at the
+    /// latest together with the tick that follows them.
     pub fn paused_ticks(&self) -> u64 {
         if self.is_leader() && self.membership.len() == 1 {
             return if self.is_quiet() { self.pause_ticks() } else { 0 };
@@ -92,9 +93,10 @@ impl Core {
         (pause.since_tick + pause.ticks).saturating_sub(self.ticks)
     }
 
-    /// Ends the quiet of a leader's group, so that each member checks its disk unless it has
-    /// written lately. That is done when [`has_unchecked_disks`](Self::has_unchecked_disks) is
-    /// false: the status then counts no member whose disk hangs.
+    /// Wakes the group if this member leads, so that each member checks its disk unless it has
+    /// written recently. The checks are complete when
+    /// [`has_unchecked_disks`](Self::has_unchecked_disks) is false: from then on, the status counts
+    /// no member with a hung disk as reachable.
     pub fn check_disks(&mut self) {
         if self.is_leader() && !self.ended {
             let was_quiet = self.is_quiet();
@@ -106,7 +108,8 @@ impl Core {
         }
     }
 
-    /// Whether this member leads, and counts on a member whose disk may have hung for minutes.
+    /// Returns whether this member leads, and counts a member as reachable whose disk may have been
+    /// hung for minutes.
     pub fn has_unchecked_disks(&self) -> bool {
         let is_unchecked = |member| {
             self.peers.mode(member) == Mode::Quiet && self.peers.reachable_ticks(member).is_some()
@@ -134,7 +137,8 @@ impl Core {
         self.quiet.last_index = self.raw.raft.raft_log.last_index();
     }
 
-    /// Completes a heartbeat, or the answer to one.
+    /// Sets `reject_hint` in an outgoing message: the pause in a heartbeat, or this member's mode
+    /// in a heartbeat response.
     pub(super) fn attach_quiet(&mut self, message: &mut Message) {
         match message.get_msg_type() {
             MessageType::MsgHeartbeat if self.is_leader() && self.is_quiet() => {
@@ -149,7 +153,7 @@ impl Core {
         }
     }
 
-    /// Call it after raft has handled the message.
+    /// Updates the quiet state from a received message. Call it after raft has handled the message.
     pub(super) fn note_quiet(&mut self, message: &Received) {
         let (raft, from) = (&self.raw.raft, RaftId(message.from));
         let is_from_leader = raft.state == StateRole::Follower
@@ -160,7 +164,7 @@ impl Core {
             }
             MessageType::MsgHeartbeat | MessageType::MsgAppend if is_from_leader => {
                 let was_quiet = self.quiet.pause.take().is_some();
-                // The answer waits for this write, as it does for that of entries.
+                // The response waits for this empty write, as it would for a write of entries.
                 if was_quiet && !message.has_entries {
                     self.check_disk_if_due();
                 }
@@ -176,14 +180,14 @@ impl Core {
             MessageType::MsgAppendResponse if self.peers.mode(from) == Mode::Quiet => {
                 self.peers.set_mode(from, Mode::Awake);
             }
-            // The candidate misses heartbeats.
+            // A vote request shows that the candidate is missing heartbeats.
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote => self.wake(),
             _ => {}
         }
     }
 
-    /// Whether this member leads, nothing has been added since the last tick, and all others answer
-    /// and have everything.
+    /// Returns whether this member leads, no entry has been added since the last tick, and all
+    /// other members are reachable, support pauses and have the whole log.
     fn is_idle(&self) -> bool {
         let raft = &self.raw.raft;
         let last_index = raft.raft_log.last_index();

@@ -24,8 +24,8 @@ const RETRY_TICKS: u64 = 2;
 /// quorum.
 const TIMEOUT_ELECTIONS: u64 = 2;
 
-/// … and while a leader is known. An answer takes two round trips of up to an election timeout
-/// each, and the wait for the next query.
+/// Timeout of a read in election timeouts while a leader is known. An answer takes two round trips
+/// of up to an election timeout each, plus the wait for the next query.
 const TIMEOUT_WITH_LEADER_ELECTIONS: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ struct IndexQuery {
     reads: Vec<Read>,
 }
 
-/// See the module.
+/// The pending read barriers, in each of their stages.
 #[derive(Debug)]
 pub struct Reads {
     waiting: Vec<Read>,
@@ -54,8 +54,8 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// `first_id` is random, so that an answer to a query from before a restart is not mistaken for
-    /// a current one.
+    /// Creates the empty state. `first_id` must be random, so that an answer to a query from before
+    /// a restart is not mistaken for a current one.
     pub fn new(first_id: u64) -> Self {
         Reads {
             waiting: Vec::new(),
@@ -99,7 +99,8 @@ impl Core {
         self.override_election_timeout();
     }
 
-    /// A context that no other member uses.
+    /// Returns the context that identifies a query. It includes this member's id, so no other
+    /// member uses the same one.
     fn query_context(&self, id: u64) -> Vec<u8> {
         [self.own.0.to_be_bytes(), id.to_be_bytes()].concat()
     }
@@ -128,6 +129,7 @@ impl Core {
         let led = self.raw.raft.leader_id != raft::INVALID_ID;
         let elections = if led { TIMEOUT_WITH_LEADER_ELECTIONS } else { TIMEOUT_ELECTIONS };
         let timeout = elections * u64::from(self.config.timing.election_ticks);
+
         let now = self.ticks;
         let mut expired = Vec::new();
         let mut keep = |read: &Read| {
@@ -149,6 +151,7 @@ impl Core {
             let answer = Answer::Read(Err(ReadError::NoLeader));
             self.out.events.push(Event::Answer(request, answer));
         }
+
         // A query without reads may still answer later ones that have none of their own, so only
         // the oldest are dropped.
         while self.reads.queries.front().is_some_and(|query| query.reads.is_empty()) {

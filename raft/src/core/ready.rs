@@ -6,8 +6,8 @@ use super::{Campaign, Core, Output, address, quiet::Received};
 use crate::{Batch, RaftId, message_check::PeerMessage, wire};
 
 impl Core {
-    /// What to do now. Empty if there is nothing to do, or if too many writes are in flight; then
-    /// one must be reported first.
+    /// Returns the work that the driver must do now. The output is empty if there is nothing to do,
+    /// or if too many writes are in flight; then one of them must be reported as durable first.
     pub fn ready(&mut self) -> Output {
         while !self.ended {
             self.advance_transfer();
@@ -32,6 +32,7 @@ impl Core {
         if self.ended {
             return;
         }
+
         self.complete_configuration(&mut message);
         self.check_for_lost_entries(&message);
         if let Err(why) = self.guard(&message) {
@@ -39,6 +40,7 @@ impl Core {
             tracing::warn!(from = %RaftId(from), ?kind, "raft message refused: {why}");
             return;
         }
+
         self.note_candidate_address(&message);
         self.note_leader_address(&message);
         let from = RaftId(message.from);
@@ -46,6 +48,7 @@ impl Core {
             self.peers.mark_reachable(from);
         }
         self.note_pre_vote(&message);
+
         let asks_for_vote = message.get_msg_type() == MessageType::MsgRequestVote;
         let waited =
             (self.raw.raft.state != StateRole::Leader).then_some(self.raw.raft.election_elapsed);
@@ -54,12 +57,14 @@ impl Core {
             tracing::debug!("raft did not take a message: {error}");
         }
         self.note_quiet(&received);
+
         // Raft restarts the election timer at each new term, the paper only at a granted vote
         // (figure 2). Otherwise a candidate whose log is behind could keep this member from
         // campaigning.
         if let Some(ticks) = waited.filter(|_| asks_for_vote && self.raw.raft.vote != from.0) {
             self.raw.raft.election_elapsed = ticks;
         }
+
         if let Some(progress) = self.raw.raft.prs().get(from.0) {
             self.peers.mark_progress(from, progress.matched);
         }
@@ -90,10 +95,12 @@ impl Core {
         for state in ready.take_read_states() {
             self.read_confirmed(&state.request_ctx, state.index);
         }
+
         // A leader may send before it persists. A follower's messages come as persisted ones.
         for message in ready.take_messages() {
             self.send(message);
         }
+
         let messages = ready.take_persisted_messages();
         let batch = Batch {
             snapshot: (!ready.snapshot().is_empty())
@@ -105,6 +112,7 @@ impl Core {
             self.install(snapshot);
         }
         self.raw.mut_store().append(ready.entries());
+
         let committed = ready.take_committed_entries();
         let changes_members =
             ready.entries().iter().chain(&committed).any(address::changes_members);
@@ -136,8 +144,8 @@ impl Core {
         }
     }
 
-    /// Whether all committed entries are applied, since raft does not campaign with an unapplied
-    /// conf change, and all entries are durable.
+    /// Returns whether a campaign can start now: all entries are durable, and all committed ones
+    /// are applied, since raft does not campaign with an unapplied conf change.
     fn campaign_would_run(&self) -> bool {
         let log = &self.raw.raft.raft_log;
         !self.writes.installing() && self.all_persisted() && log.applied == log.committed

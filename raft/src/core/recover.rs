@@ -19,7 +19,7 @@ pub struct Restored {
 
 /// Prepares the log store for a start, and restores the state machine from the snapshot. Blocks.
 ///
-/// `restore` is the state machine's; it is called at most once.
+/// `restore` is the state machine's restore function; it is called at most once.
 pub fn prepare(
     config: &Config,
     start: Start,
@@ -42,10 +42,12 @@ pub fn prepare(
         (Some(found), Start::Restart) => (found, None),
         (Some(found), Start::ForceNewCluster { addr }) => (found, Some(addr)),
     };
+
     let membership = match &recovered.snapshot {
         Some(snapshot) => restore(snapshot.meta.index, snapshot.data.clone())?,
         None => Membership::default(),
     };
+
     if let Some(addr) = anew {
         start_alone(config, &mut recovered, &membership, addr, store)?;
     }
@@ -75,10 +77,12 @@ fn found(
     Ok(Recovered { identity, hard_state, snapshot: None, entries })
 }
 
-/// Disaster recovery. The whole log counts as committed: a disk learns late which entries are, and
-/// one that was acknowledged must not go. It is followed by entries that remove all other members,
-/// in the current term. One entry states this member's own address, so that there is at least one
-/// even if there is nobody to remove.
+/// Recovers from a permanent loss of quorum by making this member the only one.
+///
+/// The whole log counts as committed: the commit index on disk lags, and an acknowledged entry must
+/// not be lost. Entries that remove all other members are appended in the current term. One more
+/// entry states this member's own address, so that there is at least one even if there is nobody to
+/// remove.
 ///
 /// A member that its group has removed gets a new raft id, because removed ids are never reused.
 fn start_alone(
@@ -91,6 +95,8 @@ fn start_alone(
     let mut rng = StdRng::seed_from_u64(config.seed ^ 1);
     let base = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.index);
     let last = recovered.entries.last().map_or(base, |entry| entry.index.max(base));
+
+    // Compute the membership at the end of the log.
     let mut members = membership.clone();
     for entry in recovered.entries.iter().filter(|entry| entry.index > base) {
         if let (EntryKind::ConfChange, Some(change)) = (entry.kind, ConfChange::decode(&entry.data))
@@ -99,10 +105,12 @@ fn start_alone(
             let _ = members.apply(&change);
         }
     }
+
     let identity = &recovered.identity.own;
     let snapshot_voters =
         recovered.snapshot.as_ref().map_or_else(Vec::new, |snapshot| snapshot.meta.voters.clone());
-    // By node id: a stop may have come between writing a new raft id and taking it up.
+    // Also look it up by node id: an earlier recovery may have stopped after logging a new raft id,
+    // but before storing it as the identity.
     let present = members.get(identity.raft_id).or_else(|| members.by_node(&identity.node_id));
     let raft_id = match present {
         Some(this) => this.raft_id,
@@ -116,6 +124,7 @@ fn start_alone(
             return Err(StartError::Inconsistent(what));
         }
     };
+
     let own = Member { raft_id, node_id: identity.node_id.clone(), addr };
     let stated = if members.is_voter(raft_id) {
         ConfChange::Update(own.clone())
@@ -141,6 +150,7 @@ fn start_alone(
             data: change.encode(rng.random()),
         })
         .collect();
+
     if own.raft_id != recovered.identity.own.raft_id {
         recovered.hard_state.vote = None;
     }
@@ -152,6 +162,7 @@ fn start_alone(
         entries: entries.clone(),
     })?;
     recovered.entries.extend(entries);
+
     if own.raft_id != recovered.identity.own.raft_id {
         recovered.identity = Identity { own, peers: Vec::new() };
         store.set_identity(&recovered.identity)?;

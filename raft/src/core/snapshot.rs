@@ -11,14 +11,14 @@ use crate::{RaftId, SnapshotMeta};
 /// would otherwise need a whole snapshot.
 const KEPT_BYTES_MAX: u64 = 128 * 1024 * 1024;
 
-/// A snapshot is due only when the entries since the last one hold at least this fraction (one in
-/// …) of its size. So a large state is not rewritten constantly while small entries arrive fast,
-/// and writing it costs at most twice its growth.
+/// A snapshot is due only when the entries since the last one hold at least its size divided by
+/// this number. So a large state is not rewritten constantly while small entries arrive fast, and
+/// writing it costs at most twice its growth.
 const MIN_GROWTH_DIVISOR: u64 = 2;
 
-/// A failed snapshot is tried again after so many entries …
+/// A failed snapshot is retried after this many entries, or after `RETRY_ELECTIONS`.
 const RETRY_ENTRIES: u64 = 1_000;
-/// … or so many election timeouts.
+/// A failed snapshot is retried after this many election timeouts at the latest.
 const RETRY_ELECTIONS: u64 = 10;
 
 /// Election timeouts after which a snapshot transfer without a report is retried. The transport
@@ -26,7 +26,7 @@ const RETRY_ELECTIONS: u64 = 10;
 /// enough for a large snapshot over a slow connection: a minute, or ten with SwarmKit's ticks.
 const SENDING_ELECTIONS_MAX: u64 = 60;
 
-/// See the module.
+/// The state that decides when the next snapshot is due, and the transfers in progress.
 #[derive(Debug)]
 pub struct Snapshots {
     /// The last entry in the newest snapshot, taken or received.
@@ -42,7 +42,7 @@ pub struct Snapshots {
     /// log should be compacted up to it.
     forced: bool,
     compact_all: bool,
-    /// Snapshot transfers to followers, with their start.
+    /// The tick at which each running snapshot transfer to a follower started.
     sending: BTreeMap<RaftId, u64>,
 }
 
@@ -107,7 +107,8 @@ impl Core {
         self.out.events.push(Event::TakeSnapshot { meta, membership });
     }
 
-    /// This member's snapshot is durable; `bytes` is the size of its data.
+    /// Reports that this member's snapshot is durable, and compacts the log. `bytes` is the size of
+    /// the snapshot's data.
     pub fn snapshot_saved(&mut self, meta: SnapshotMeta, bytes: u64) {
         self.snapshots.taking = None;
         if self.ended || meta.index <= self.snapshots.last {
@@ -123,7 +124,7 @@ impl Core {
         }
     }
 
-    /// A snapshot could not be encoded, or was obsolete.
+    /// Reports that a snapshot could not be encoded, or was obsolete, and schedules a retry.
     pub fn snapshot_failed(&mut self) {
         self.snapshots.taking = None;
         self.snapshots.not_before = self.raw.raft.raft_log.applied + RETRY_ENTRIES;
@@ -147,8 +148,8 @@ impl Core {
         }
     }
 
-    /// The last entry to drop. Keeps what up-to-date followers, and those receiving a snapshot,
-    /// need next.
+    /// Returns the index of the last entry to drop after a snapshot at `index`. Keeps the entries
+    /// that up-to-date followers, and those receiving a snapshot, need next.
     fn compact_through(&self, index: u64) -> u64 {
         if self.snapshots.compact_all {
             return index;

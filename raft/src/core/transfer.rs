@@ -30,13 +30,13 @@ enum Phase {
     },
 }
 
-/// See the module.
+/// A leadership transfer in progress.
 #[derive(Debug)]
 pub struct Transfer {
     request: RequestId,
     to: RaftId,
     phase: Phase,
-    /// Start of the phase.
+    /// The tick at which the current phase started.
     since_tick: u64,
 }
 
@@ -79,8 +79,8 @@ impl Core {
         self.transfer = Some(Transfer { request, to, phase, since_tick: self.ticks });
     }
 
-    /// Transfers leadership to a member, or to the one with the most complete log (of equals, the
-    /// one that has been reachable for longest).
+    /// Transfers leadership to `to`, or else to the member with the most complete log. Among
+    /// equals, the one that has been reachable for longest wins.
     pub fn transfer_to(&mut self, request: RequestId, to: Option<RaftId>) {
         let refusal = if !self.is_leader() {
             Some(TransferError::NotLeader)

@@ -17,15 +17,15 @@ pub const WRITES_IN_FLIGHT_MAX: usize = 64;
 /// stalled too.
 pub(super) const STALL_ELECTIONS: u64 = 3;
 
-/// Election timeouts without a write after which a member makes an empty one. Its answers wait for
-/// its writes, so a disk that hangs shows in an idle group too.
+/// Election timeouts without a write after which a member makes an empty one. A member's responses
+/// wait for its writes, so a hung disk is detected in an idle group too.
 const IDLE_ELECTIONS: u64 = 10;
 
-/// The same in a [quiet](super::quiet) group: five minutes. Each write costs the disk tens of
-/// kilobytes, and whoever depends on the result wakes the group.
+/// Election timeouts between empty writes in a [quiet](super::quiet) group: five minutes. Each
+/// write costs the disk tens of kilobytes, and a caller that needs a fresh result wakes the group.
 const QUIET_ELECTIONS: u64 = 300;
 
-/// Answers to heartbeats are dropped while so many messages wait for one write.
+/// Heartbeat responses are dropped while this many messages wait for one write.
 const WAITING_MESSAGES_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -39,14 +39,14 @@ struct InFlightWrite {
     since_tick: u64,
 }
 
-/// See the module.
+/// The writes that the driver has not reported as durable yet.
 #[derive(Debug, Default)]
 pub struct Writes {
     in_flight: VecDeque<InFlightWrite>,
     last_number: u64,
     /// The number of the last empty write.
     check_number: u64,
-    /// When the last write ended.
+    /// The tick at which the last write completed.
     busy_tick: u64,
     /// A hard state in which only the commit index changed. Written with the next write, at the
     /// next tick at the latest.
@@ -58,12 +58,12 @@ impl Writes {
         self.in_flight.len() < WRITES_IN_FLIGHT_MAX
     }
 
-    /// Whether an empty write has not ended yet.
+    /// Returns whether an empty write that checks the disk is still in flight.
     pub fn is_checking_disk(&self) -> bool {
         self.in_flight.front().is_some_and(|write| write.number == self.check_number)
     }
 
-    /// Whether a snapshot is being written.
+    /// Returns whether a leader's snapshot is being written.
     pub fn installing(&self) -> bool {
         self.in_flight.iter().any(|write| write.snapshot_index.is_some())
     }
@@ -96,6 +96,8 @@ impl Core {
             self.out.persist.push(super::Persist { number, batch });
             return;
         }
+
+        // At most the commit index has changed, which does not justify a write of its own.
         if batch.hard_state.is_some() {
             self.writes.deferred = batch.hard_state;
         }
@@ -158,7 +160,7 @@ impl Core {
         self.out.persist.push(super::Persist { number, batch });
     }
 
-    /// Makes an empty write if there has been none for long.
+    /// Checks the disk with an empty write if nothing has been written for a long time.
     pub(super) fn check_disk_if_due(&mut self) {
         let elections = if self.is_quiet() { QUIET_ELECTIONS } else { IDLE_ELECTIONS };
         let idle_ticks = elections * u64::from(self.config.timing.election_ticks);

@@ -15,7 +15,7 @@ pub enum Command {
     Join {
         node_id: String,
         addr: String,
-        /// A new member is a learner first.
+        /// Whether a new member joins as a learner.
         learns: bool,
         reply: oneshot::Sender<Result<Joined, MembershipError>>,
     },

@@ -89,15 +89,15 @@ impl NodeHandle {
         self.report(Report::Removed);
     }
 
-    /// Reports are dropped if the queue is full; raft's own timeouts compensate for that.
+    /// Queues a report, or drops it if the queue is full; raft's own timeouts compensate for that.
     fn report(&self, report: Report) {
         let _ = self.reports.try_send(report);
     }
 
-    /// Linearizable read barrier. When it returns, every write that was acknowledged anywhere
-    /// before the call has been applied here. Returns the applied index. Works on every member.
-    /// Fails after two election timeouts without a leader, and after four if the leader does not
-    /// answer.
+    /// Waits at a linearizable read barrier. When it returns, every write that was acknowledged
+    /// anywhere before the call has been applied here. Returns the applied index. Works on every
+    /// member. Fails after two election timeouts without a leader, and after four if the leader
+    /// does not answer.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         self.ask(|reply| Command::Read { reply }).await.unwrap_or(Err(ReadError::Stopped))
     }
@@ -112,10 +112,11 @@ impl NodeHandle {
             .unwrap_or(Err(MembershipError::Stopped))
     }
 
-    /// Like [`join`](Self::join), but a new member is a learner first: it receives the log, and the
-    /// leader gives it its vote when it has caught up. One that does not within minutes is removed.
+    /// Adds a manager like [`join`](Self::join), but a new member starts as a learner: it receives
+    /// the log, and the leader promotes it when it has caught up. A learner that does not catch up
+    /// within minutes is removed.
     ///
-    /// All members must know learners, and their state machines must store
+    /// All members must support learners, and their state machines must store
     /// [`Membership::learners`](crate::Membership::learners) in snapshots.
     pub async fn join_as_learner(
         &self,
@@ -127,7 +128,7 @@ impl NodeHandle {
             .unwrap_or(Err(MembershipError::Stopped))
     }
 
-    /// This member's raft id.
+    /// Returns this member's raft id.
     pub fn own(&self) -> RaftId {
         self.own
     }
@@ -140,17 +141,17 @@ impl NodeHandle {
             .unwrap_or(Err(MembershipError::Stopped))
     }
 
-    /// Whether the group would keep its quorum without this member: this member and the reachable
-    /// other voters must be at least (n - 1) / 2 + 1, where n is the present number of voters
-    /// (SwarmKit's rule). A learner can always go.
+    /// Checks that the group would keep its quorum without the member `raft_id`: the reachable
+    /// voters that remain must be at least (n - 1) / 2 + 1, where n is the current number of voters
+    /// (SwarmKit's rule). A learner can always be removed.
     pub fn check_removal(&self, raft_id: RaftId) -> Result<(), MembershipError> {
         crate::membership::check_removal(&self.status.borrow(), raft_id)
     }
 
-    /// On the leader, waits until the [status](Self::status) counts no member whose disk hangs. The
-    /// members of an idle group check their disks only every five minutes; this makes them do so
-    /// now. It takes a write, or an election timeout if a follower's disk hangs, or three if the
-    /// leader's does. On other members it returns at once.
+    /// On the leader, waits until the [status](Self::status) counts no member with a hung disk as
+    /// reachable. The members of an idle group check their disks only every five minutes; this
+    /// makes them do so now. It takes as long as one write, or one election timeout if a follower's
+    /// disk hangs, or three if the leader's does. On other members it returns at once.
     pub async fn check_disks(&self) {
         self.ask(|reply| Command::CheckDisks { reply }).await;
     }
@@ -172,7 +173,7 @@ impl NodeHandle {
             .unwrap_or(Err(TransferError::Stopped))
     }
 
-    /// The node's status after its last round.
+    /// Returns the node's status after its last round.
     pub fn status(&self) -> Arc<Status> {
         self.status.borrow().clone()
     }

@@ -25,7 +25,7 @@ const QUEUE_MAX: usize = WRITES_IN_FLIGHT_MAX + 128;
 /// Maximum entry bytes of a merged batch, so that one write does not delay others too long.
 const MERGED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Delay before a write is repeated that has changed nothing.
+/// Delay before retrying a write that failed without changing the disk.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A task for the log store.
@@ -66,7 +66,7 @@ pub enum LogEvent {
         sizes: Sizes,
         rotated: Option<Rotated>,
     },
-    /// Final: the thread has ended.
+    /// The log store has failed, and the thread has ended.
     Failed(StorageError),
 }
 
@@ -122,7 +122,7 @@ pub async fn run(
             };
             let failed = outcome.is_err();
             let answer = outcome.unwrap_or_else(LogEvent::Failed);
-            // The node has stopped; nobody waits for results.
+            // Stop after a failure, or when the node has stopped and nobody waits for results.
             if done.send(answer).await.is_err() || failed {
                 return;
             }
@@ -130,8 +130,8 @@ pub async fn run(
     }
 }
 
-/// Retries until the node stops. Its answers wait for the write, so the leader does not count on it
-/// meanwhile.
+/// Appends a batch, and retries transient errors until the node stops. This member's responses wait
+/// for the write, so the leader does not count on it meanwhile.
 async fn append_with_retries(
     store: &mut impl LogStore,
     merged: &Merged,

@@ -43,7 +43,7 @@ pub async fn start<L: LogStore, S: StateMachine>(
     start_with_clock(config, start, store, state_machine, transport, clock).await
 }
 
-/// Like [`start()`], with ticks from another clock than tokio's timer.
+/// Starts a node like [`start()`], but takes its ticks from `clock` instead of tokio's timer.
 pub async fn start_with_clock<L: LogStore, S: StateMachine>(
     config: Config,
     start: Start,
@@ -56,6 +56,8 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
     let (done_sender, done) = mpsc::channel(ANSWERS_WAITING_MAX);
     let (ready, loaded) = oneshot::channel();
     let (log_closed_sender, log_closed) = oneshot::channel();
+
+    // Loading the log blocks, so it runs on the thread that then becomes the log writer.
     let prepare_config = config.clone();
     let body = async move {
         let (mut store, mut state_machine) = (store, state_machine);
@@ -77,6 +79,7 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
     };
     skep_host::spawn_thread("raft-log", body)
         .map_err(|error| StartError::Config(format!("cannot start the log's thread: {error}")))?;
+
     let loaded = loaded
         .await
         .unwrap_or_else(|_| Err(StartError::Config("the log's thread has panicked".to_owned())));
@@ -88,6 +91,7 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
             return Err(error);
         }
     };
+
     let parts = Parts { config, state_machine, transport, log, stage, done, log_closed, state };
     parts.spawn(restored, clock)
 }
@@ -108,6 +112,7 @@ impl<S: StateMachine> Parts<S> {
     fn spawn(self, restored: Restored, clock: impl Clock) -> Result<NodeHandle, StartError> {
         let timing = self.config.timing;
         let core = Core::new(self.config, restored)?;
+
         let (messages_sender, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let (reports_sender, reports) = mpsc::channel(MESSAGES_WAITING_MAX);
         let (commands_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
@@ -115,6 +120,7 @@ impl<S: StateMachine> Parts<S> {
         let (status_sender, status) = watch::channel(Arc::new(core.status()));
         let (staging, mut all_staged) = mpsc::channel(1);
         let (stopped_sender, stopped) = watch::channel(None);
+
         let handle = NodeHandle {
             proposals: Arc::new(proposals::Proposals::new()),
             wake: Arc::new(Notify::new()),
@@ -125,6 +131,7 @@ impl<S: StateMachine> Parts<S> {
             status,
             stopped,
         };
+
         let task = Task {
             core,
             state_machine: self.state_machine,
@@ -139,6 +146,7 @@ impl<S: StateMachine> Parts<S> {
             state: self.state,
         };
         let inbox = Inbox { messages, reports, commands, done: self.done, finished };
+
         let proposals = handle.proposals.clone();
         let log_closed = self.log_closed;
         let running = tokio::spawn(task.run(inbox, timing, clock));

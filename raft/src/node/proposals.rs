@@ -15,7 +15,7 @@ use crate::{Epoch, Refusal, Ticket, config::PROPOSAL_BYTES_MAX};
 /// arrives between two. A few hundred writers produce far fewer.
 const WAITING_MAX: usize = 8192;
 
-/// … and their total bytes: a few rounds of large entries.
+/// Maximum total bytes of the queued proposals: a few rounds of large entries.
 const WAITING_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// One proposal.
@@ -34,7 +34,7 @@ enum EpochGate {
     Closed(Refusal),
 }
 
-/// See the module.
+/// The queue of proposals that the node's task has not taken yet.
 #[derive(Debug)]
 pub struct Proposals {
     inner: Mutex<Inner>,
@@ -47,7 +47,7 @@ struct Inner {
     bytes: usize,
 }
 
-/// The drained queue.
+/// The proposals that were removed from the queue.
 pub struct Drained {
     pub proposals: VecDeque<Proposal>,
     /// A later proposal was refused, so the epoch has ended.
@@ -60,7 +60,7 @@ impl Proposals {
         Proposals { inner: Mutex::new(Inner { gate, waiting: VecDeque::new(), bytes: 0 }) }
     }
 
-    /// Queues a proposal, or ends the epoch.
+    /// Queues a proposal. If it is too large or the queue is full, refuses it and ends the epoch.
     pub fn push(&self, epoch: Epoch, proposal: Proposal) -> Result<(), Refusal> {
         let mut inner = self.inner.lock();
         match inner.gate {

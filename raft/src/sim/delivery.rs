@@ -27,6 +27,7 @@ impl<P: Program> World<P> {
         let (to_id, from_id) = (RaftId(message.to()), RaftId(message.from()));
         let snapshot = message.r#type() == raftpb::MessageType::MsgSnap;
         let (kind, term, index) = (message.r#type(), message.term(), message.index());
+
         let listening = self.place_at(address).filter(|n| self.places[*n].running().is_some());
         let Some(place) = listening else {
             self.report_delivery(None, from, from_life, DeliveryReport::Unreachable(to_id));
@@ -35,6 +36,7 @@ impl<P: Program> World<P> {
             }
             return Ok(());
         };
+
         self.note(format_args!("{from} to {place} {kind:?} term {term} index {index}"));
         let Some(member) = self.places[place].running_mut() else { return Ok(()) };
         if member.core.membership().is_removed(from_id) {
@@ -50,6 +52,7 @@ impl<P: Program> World<P> {
                 return Err(Violation::new("messages", detail));
             }
         }
+
         self.report_delivery(Some(place), from, from_life, DeliveryReport::Reachable(to_id));
         if snapshot {
             self.report_delivery(
@@ -120,6 +123,7 @@ impl<P: Program> World<P> {
         {
             rewrite::<P>(&mut message);
         }
+
         let arrivals = target.map_or_else(Vec::new, |to| self.arrivals(from, to));
         if arrivals.is_empty() {
             self.report_delivery(None, from, from_life, DeliveryReport::Unreachable(to_id));
@@ -161,7 +165,8 @@ fn rewrite<P: Program>(message: &mut raftpb::Message) {
     }
 }
 
-/// Completes a `MsgSnap` like etcd's raft: with the configuration at the snapshot's index.
+/// Adds the data to a `MsgSnap` as etcd's raft does: with the configuration at the snapshot's
+/// index.
 pub fn attach_as_etcd(message: &mut raftpb::Message, snapshot: Snapshot) {
     let voters = snapshot.meta.voters.iter().map(|id| id.0).collect();
     wire::attach_snapshot(message, snapshot);

@@ -36,7 +36,7 @@ impl<P: Program> World<P> {
         self.round(place)
     }
 
-    /// The member at a place, if it is still the same instance.
+    /// Returns the member at a place, if it is still the instance with the number `life`.
     pub(super) fn in_life(
         &mut self,
         place: usize,
@@ -179,6 +179,7 @@ impl<P: Program> World<P> {
         let Some(life) = self.places[place].running().map(|member| member.life) else {
             return Ok(());
         };
+
         for envelope in output.send {
             if envelope.message.r#type() == MessageType::MsgVote {
                 let from = RaftId(envelope.message.from());
@@ -192,6 +193,7 @@ impl<P: Program> World<P> {
                 member.queue.push_back(work);
             }
         }
+
         for persist in output.persist {
             self.check_changes(place, &persist.batch)?;
             let early = self.sabotage() == Some(Sabotage::AnswerBeforePersist);
@@ -202,6 +204,7 @@ impl<P: Program> World<P> {
                 member.core.persisted(persist.number);
             }
         }
+
         for event in output.events {
             if self.in_life(place, life).is_none() {
                 break;
@@ -367,7 +370,7 @@ impl<P: Program> World<P> {
     }
 }
 
-/// The membership to store in a snapshot. An injected bug may have emptied it.
+/// Returns the membership to store in a snapshot. An injected bug may omit parts of it.
 fn spoiled(sabotage: Option<Sabotage>, membership: &Membership) -> Membership {
     match sabotage {
         Some(Sabotage::ForgetRemoved) => {

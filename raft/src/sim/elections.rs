@@ -1,4 +1,4 @@
-//! How long a group is without a leader, and that it does not elect one without need.
+//! Tests of how long a group is without a leader, and that it holds no needless elections.
 
 use rand::Rng;
 
@@ -12,10 +12,10 @@ use crate::Timing;
 
 const SEEDS: u64 = 5;
 const FAULTS: usize = 10;
-/// One for each lost leader, and some whose votes were split.
+/// One election for each lost leader, and a few more for split votes.
 const ELECTIONS_MAX: u64 = SEEDS * FAULTS as u64 + 5;
 
-/// A group of this size with our timing, on a network without random faults.
+/// Forms a group of this size with Skep's timing, on a network without random faults.
 fn group(seed: u64, size: usize) -> World<Kv> {
     let mut world = World::new(seed, Scenario::default(), Kv::new(false));
     (world.mix, world.timing) = (FaultMix::default(), Timing::fast());
@@ -47,14 +47,14 @@ impl World<Kv> {
         }
     }
 
-    /// Cuts a place off for this long.
+    /// Disconnects a place from all others for `ms` milliseconds.
     fn isolate(&mut self, place: usize, ms: u64) {
         let others = (0..self.places.len()).filter(|other| *other != place);
         let links = others.flat_map(|other| [(place, other), (other, place)]);
         self.network.cut(links.collect(), self.queue.now_ms + ms);
     }
 
-    /// The time until another member leads than `old`.
+    /// Runs until a member other than `old` leads, and returns the elapsed time in milliseconds.
     fn without_leader(&mut self, old: usize) -> u64 {
         let start_ms = self.queue.now_ms;
         while self.leader().is_none_or(|leader| leader == old) {
@@ -64,8 +64,8 @@ impl World<Kv> {
     }
 }
 
-/// The median time without a leader, and the number of elections, for a fault that is repeated in
-/// each seed.
+/// Injects a fault into the leader repeatedly for each seed. Returns the median time without a
+/// leader, and the number of elections.
 fn measure(size: usize, fault: impl Fn(&mut World<Kv>, usize)) -> (u64, u64) {
     let (mut pauses, mut elections) = (Vec::new(), 0);
     for seed in 0..SEEDS {

@@ -1,4 +1,4 @@
-//! What can happen, and the queue that puts it in order.
+//! The simulation's events, and the queue that orders them by virtual time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,7 +9,8 @@ use super::faults::DelayedFault;
 use crate::core::RequestId;
 use crate::{Joined, RaftId, SnapshotContents, SnapshotError, SnapshotMeta};
 
-/// An event. Events for a member name its instance, and are ignored by the next one.
+/// An event. Events for a member carry its instance number (`life`), and are ignored after a
+/// restart.
 pub enum SimEvent {
     /// A member's clock ticks.
     Tick { place: usize, life: u32 },
@@ -17,9 +18,9 @@ pub enum SimEvent {
     Arrive { from: usize, from_life: u32, addr: String, message: Box<raftpb::Message> },
     /// A delivery report arrives at the sender.
     Report { place: usize, life: u32, word: DeliveryReport },
-    /// The log writer is done with what it is at.
+    /// The log writer completes its current task.
     Written { place: usize, life: u32 },
-    /// A snapshot was encoded, and is written aside.
+    /// A snapshot was encoded, and is staged now.
     Encoded {
         place: usize,
         life: u32,
@@ -28,9 +29,9 @@ pub enum SimEvent {
     },
     /// A member notifies its followers of commits.
     NotifyCommits { place: usize, life: u32 },
-    /// A dial-back is done.
+    /// A joiner's health check completes.
     Probed { place: usize, life: u32, request: RequestId, addr: String },
-    /// A check whether the leader is gone is done.
+    /// A check whether the leader is gone completes.
     LeaderChecked { place: usize, life: u32, leader: RaftId, is_gone: bool },
     /// The answer to a join arrives at the joiner.
     Admitted { place: usize, joined: Joined, incarnation: u32 },
@@ -40,13 +41,13 @@ pub enum SimEvent {
     Operator,
     /// Clients act.
     Turn,
-    /// Something goes wrong.
+    /// A fault is injected.
     Fault,
     /// A fault continues or ends.
     DelayedFault(DelayedFault),
 }
 
-/// What a transport reports.
+/// A transport's report to its node.
 #[derive(Clone, Copy, Debug)]
 pub enum DeliveryReport {
     Unreachable(RaftId),
@@ -82,12 +83,12 @@ impl Ord for Entry {
     }
 }
 
-/// Events by time; those of one moment in the order in which they were put in.
+/// Pending events, ordered by time. Simultaneous events keep their insertion order.
 #[derive(Default)]
 pub struct Queue {
     heap: BinaryHeap<Reverse<Entry>>,
     order: u64,
-    /// Virtual time: that of the last event taken.
+    /// The virtual time, which is the time of the last event taken.
     pub now_ms: u64,
 }
 
@@ -99,7 +100,7 @@ impl Queue {
         self.heap.push(Reverse(entry));
     }
 
-    /// The next event; time moves to it.
+    /// Removes the next event, and advances the virtual time to it.
     pub fn next(&mut self) -> Option<SimEvent> {
         let Reverse(entry) = self.heap.pop()?;
         self.now_ms = entry.at_ms;

@@ -45,9 +45,9 @@ pub enum DelayedFault {
     },
 }
 
-/// How often a flapping link fails, or a busy machine stops a process, in a row.
+/// Maximum number of times in a row that a flapping link fails, or a busy machine pauses a process.
 const REPEATS_MAX: u32 = 8;
-/// Duration of each failure and stop. Shorter than an election timeout.
+/// Duration of each link failure and process pause. Shorter than an election timeout.
 pub(super) const SHORT_MS: std::ops::Range<u64> = 50..600;
 
 /// A type of fault.
@@ -107,9 +107,11 @@ impl<P: Program> World<P> {
             (mix.old_members, Kind::Upgrade),
         ];
         let kinds: Vec<_> = all.iter().filter(|(on, _)| *on).map(|(_, kind)| *kind).collect();
+
         let interval = self.mix.interval_ms;
         let next = self.rng.random_range(interval / 4..interval * 2);
         self.queue.after(next, SimEvent::Fault);
+
         let up = self.up();
         if kinds.is_empty() || up.is_empty() {
             return Ok(());
@@ -119,6 +121,7 @@ impl<P: Program> World<P> {
         let long = self.rng.random_range(200..3_000);
         let until_ms = self.queue.now_ms + long;
         self.note(format_args!("fault {kind:?} place {victim} for {long}"));
+
         match kind {
             Kind::Partition => self.partition(until_ms),
             Kind::OneWay => self.cut_one_way(until_ms),
@@ -272,7 +275,8 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// The disk faults that apply without an injected fault.
+    /// Returns the settings of a disk without injected faults. Only a sabotage can make it
+    /// misbehave.
     pub(super) fn healthy_disk(&self) -> Faults {
         let syncs_lie = self.sabotage() == Some(super::Sabotage::SkipFsync);
         Faults { syncs_lie, ..Faults::default() }

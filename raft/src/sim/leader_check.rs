@@ -10,7 +10,8 @@ use crate::{Member, RaftId};
 const ANSWER_MS_MAX: u64 = 300;
 
 impl<P: Program> World<P> {
-    /// The connections of a killed process close. Those who are cut off from it do not notice.
+    /// Reports the closed connections of a killed process to the other members. Members that are
+    /// partitioned from it do not notice.
     pub(super) fn disconnect(&mut self, killed: usize) {
         let Some(raft_id) = self.places[killed].raft_id else { return };
         for place in self.up().into_iter().filter(|place| *place != killed) {
@@ -24,7 +25,7 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// Begins a check. Members of an earlier release make none.
+    /// Begins a check whether the leader is gone. Members of an earlier release do not check.
     pub(super) fn check_leader(&mut self, place: usize, life: u32, leader: &Member) {
         if !self.places[place].newest_format {
             return;
@@ -34,7 +35,7 @@ impl<P: Program> World<P> {
         let back = target.and_then(|to| self.arrivals(to, place).first().copied());
         let answered = way.zip(back).map(|(way, back)| way + back);
         let answered = answered.filter(|delay| *delay < ANSWER_MS_MAX);
-        // A frozen process is there: its system answers.
+        // A frozen process does not count as gone, because its operating system still answers.
         let listens = target.is_some_and(|to| self.places[to].running().is_some());
         let checked = SimEvent::LeaderChecked {
             place,

@@ -17,7 +17,7 @@ use crate::storage::sim_disk::{Faults, SimDisk};
 use crate::{Joined, Member, RaftId, Refusal, Start, StartError, StateMachine as _};
 
 impl<P: Program> World<P> {
-    /// The first member creates the group.
+    /// Starts the first member, which bootstraps the group.
     pub(super) fn found(&mut self) -> Result<(), Violation> {
         self.places[0].incarnation = 1;
         self.install(0);
@@ -28,7 +28,7 @@ impl<P: Program> World<P> {
         self.round(0)
     }
 
-    /// A joiner starts with what the leader told it.
+    /// Starts a joiner with the raft id and the members that the leader reported.
     pub(super) fn start_joiner(&mut self, place: usize, joined: Joined) {
         let own = Member {
             raft_id: joined.raft_id,
@@ -45,8 +45,8 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// For [`Sabotage::ReuseId`](super::Sabotage::ReuseId): a member that lost its disk comes back
-    /// under its old id.
+    /// Restarts a member that lost its disk under its old id, for
+    /// [`Sabotage::ReuseId`](super::Sabotage::ReuseId).
     pub(super) fn come_back_as(&mut self, place: usize, raft_id: RaftId) {
         self.places[place].disk = SimDisk::new(format!("place{place}"));
         let others = self.places.iter().filter_map(|p| p.running());
@@ -95,6 +95,7 @@ impl<P: Program> World<P> {
             ledger,
         };
         let mut machine = self.program.machine(host.clone());
+
         let mut log = SimLog::new(&self.places[place].disk, self.sabotage());
         let founded = matches!(start, Start::Bootstrap { .. });
         let config = self.config(place);
@@ -108,12 +109,14 @@ impl<P: Program> World<P> {
                 return Err(error);
             }
         };
+
         let raft_id = core.own();
         self.note(format_args!("place {place} starts life {life} as {raft_id}"));
         if founded {
             // The first member writes the entry that adds it before there is anything to check.
             log.view.write(&founding_batch());
         }
+
         let mut replica = AppliedOnce::default();
         replica.restore(log.snapshot_index);
         let running = Running {
@@ -136,6 +139,7 @@ impl<P: Program> World<P> {
             kept: BTreeMap::new(),
             again: Vec::new(),
         };
+
         self.places[place].raft_id = Some(raft_id);
         self.places[place].state = State::Up(Box::new(running));
         let delay = self.rng.random_range(1..=self.places[place].tick_ms);

@@ -24,29 +24,30 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network without partitions, with this minimum latency.
+    /// Creates a network without partitions, with this minimum latency.
     pub fn new(way_ms: u64) -> Self {
         Self { way_ms, ..Self::default() }
     }
 
-    /// See [`new`](Self::new).
+    /// Returns the minimum latency that was passed to [`new`](Self::new).
     pub fn way_ms(&self) -> u64 {
         self.way_ms
     }
 
-    /// Blocks these one-way connections until then. Replaces earlier blocks.
+    /// Blocks these one-way connections until `until_ms`. Replaces earlier blocks.
     pub fn cut(&mut self, blocked: BTreeSet<(usize, usize)>, until_ms: u64) {
         self.blocked = blocked;
         self.blocked_until_ms = until_ms;
     }
 
-    /// Whether a message would be delivered.
+    /// Returns whether a message would be delivered.
     pub fn open(&self, from: usize, to: usize, now_ms: u64) -> bool {
         now_ms >= self.blocked_until_ms || !self.blocked.contains(&(from, to))
     }
 }
 
-/// Latency of each copy of a message; empty if it is lost.
+/// Draws the latency of each delivered copy of a message. The result is empty if the message is
+/// lost.
 pub fn arrivals(rng: &mut StdRng, faults: Option<&FaultMix>, slow: bool) -> Vec<u64> {
     let mut way = |faults: &FaultMix| {
         let mut way = rng.random_range(LATENCY_MS);

@@ -35,7 +35,7 @@ pub struct Place<M> {
     pub state: State<M>,
     /// Tick length here, because clocks differ.
     pub tick_ms: u64,
-    /// When the member here died for good, or until all faults end.
+    /// The time at which the member here died. It stays down until all faults end, or for good.
     pub died_ms: Option<u64>,
     /// The process is paused until then.
     pub paused_until_ms: u64,
@@ -43,7 +43,7 @@ pub struct Place<M> {
     pub stalled_until_ms: u64,
     /// Messages to and from here are slow until then.
     pub slow_until_ms: u64,
-    /// A disk error is expected.
+    /// Whether a disk fault was injected here, so that a storage error is expected.
     pub disk_fails: bool,
     /// Whether the program version here supports the newest entry format.
     pub newest_format: bool,
@@ -120,7 +120,8 @@ pub struct Running<M> {
     pub notify_scheduled: bool,
     /// Whether the last call to the state machine was `leading`, not `following`.
     pub leading: bool,
-    /// The state machine is ahead of the core's applied index, because a snapshot is being written.
+    /// The index of the last snapshot restored from a leader. Until that snapshot is written, the
+    /// state machine is ahead of the core's applied index.
     pub restoring: u64,
     /// For [`Sabotage::SkipEpochRefusal`]: proposals by ticket, and those to propose again.
     pub kept: BTreeMap<Ticket, Bytes>,
@@ -144,17 +145,17 @@ pub enum Work {
     Compact(u64),
 }
 
-/// The node id of a member: a new incarnation at the same place is a different node.
+/// Returns the node id of a member. A new incarnation at the same place is a different node.
 pub fn node_id(place: usize, incarnation: u32) -> String {
     format!("node{place}.{incarnation}")
 }
 
-/// The address of a place. Each one is used once.
+/// Returns the address with this number of a place. No address is used twice.
 pub fn addr(place: usize, address: u32) -> String {
     format!("place{place}:{address}")
 }
 
-/// The key of all simulated disks.
+/// Returns the keyring of all simulated disks.
 pub fn keys() -> Keyring {
     Keyring { current: DataKey::new([0x5a; 32]), older: Vec::new() }
 }

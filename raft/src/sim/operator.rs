@@ -23,8 +23,8 @@ const MEMBERS_MAX: usize = 5;
 const MEMBERS_MIN: usize = 3;
 /// One in this many new members votes at once. The others are learners first.
 const VOTERS_ONE_IN: u32 = 5;
-/// Time after which a member that died is taken for dead. Longer than the leader needs to notice
-/// it.
+/// Time after its death at which the operator may remove a member. Longer than the leader needs to
+/// notice the death.
 const DEAD_AFTER_MS: u64 = 1_500;
 
 /// A change that the operator should make.
@@ -106,8 +106,8 @@ impl<P: Program> World<P> {
         self.queue.after(50, SimEvent::Start { place });
     }
 
-    /// A member without a place: it was added, but its place never learned so, because it had been
-    /// removed under an earlier id.
+    /// Finds a member that no place runs: it was added, but its place never learned so, because it
+    /// had been removed under an earlier id.
     fn nobody_runs(&self) -> Option<RaftId> {
         let newest = self.invariants.memberships.newest()?;
         let runs = |id| self.places.iter().any(|place| place.raft_id == Some(id));
@@ -121,22 +121,24 @@ impl<P: Program> World<P> {
         })
     }
 
-    /// Number of members whose state is on a disk. Removed members that have not learned of it do
-    /// not count.
+    /// Counts the members whose state is on a disk. Removed members that have not learned of their
+    /// removal do not count.
     pub(super) fn members(&self) -> usize {
         let newest = self.invariants.memberships.newest();
         let is_member = |id: RaftId| newest.is_some_and(|newest| newest.get(id).is_some());
         self.places.iter().filter(|place| place.raft_id.is_some_and(is_member)).count()
     }
 
-    /// The members that vote by the newest membership.
+    /// Returns the voters of the newest membership.
     fn voters(&self) -> Vec<RaftId> {
         let newest = self.invariants.memberships.newest();
         newest.into_iter().flat_map(|newest| newest.voters()).map(|member| member.raft_id).collect()
     }
 
-    /// Only if no change is in progress and all members have known the voters for a while. Raft
-    /// counts the voters that a member has applied. If the survivors of a crash forgot that a
+    /// Returns whether a disk may be destroyed now: no change is in progress, and all members have
+    /// known the voters for a while.
+    ///
+    /// Raft counts the voters that a member has applied. If the survivors of a crash forgot that a
     /// change was committed, they would count a removed member, or miss a new one, and the loss of
     /// a disk would cost the quorum.
     pub(super) fn may_lose_a_disk(&self) -> bool {
@@ -164,7 +166,7 @@ impl<P: Program> World<P> {
         self.install(number);
     }
 
-    /// The program version of a new member.
+    /// Chooses the program version of a new member: its entry format, and how it sends snapshots.
     pub(super) fn install(&mut self, number: usize) {
         self.places[number].newest_format = !self.mix.old_members || self.rng.random_bool(0.5);
         self.places[number].etcd_snapshots = self.mix.etcd_snapshots && self.rng.random_bool(0.5);
@@ -178,14 +180,17 @@ impl<P: Program> World<P> {
         if voters != self.operator.voters {
             (self.operator.voters, self.operator.voters_since_ms) = (voters, now_ms);
         }
+
         if self.operator.asked_ms.is_some_and(|asked| now_ms - asked < PATIENCE_MS) {
             return;
         }
         self.operator.asked_ms = None;
+
         if self.operator.orders.is_empty() {
             let nobody_runs = self.nobody_runs();
             self.operator.orders.extend(nobody_runs.map(Order::Remove));
         }
+
         let leads = |place: &Place<P::Machine>| {
             place.running().is_some_and(|running| {
                 running.core.epoch().is_some() && running.core.status().role == Role::Leader
@@ -196,6 +201,7 @@ impl<P: Program> World<P> {
             return;
         }
         let leader = leaders[self.rng.random_range(0..leaders.len())];
+
         let order = self.operator.orders.first().copied().or_else(|| self.dead_member(leader));
         let Some(order) = order else { return };
         self.note(format_args!("operator asks place {leader}: {order:?}"));
@@ -229,7 +235,8 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// Removes a dead member if the group then tolerates more failures, as this leader sees it.
+    /// Returns an order to remove a dead member if, in this leader's view, the group then tolerates
+    /// more failures.
     fn dead_member(&self, leader: usize) -> Option<Order> {
         let status = self.places[leader].running()?.core.status();
         let is_dead = |place: &Place<P::Machine>| {
@@ -245,15 +252,15 @@ impl<P: Program> World<P> {
         dead.first().filter(|_| removed > 0).copied().map(Order::Remove)
     }
 
-    /// The member at a place has learned that it was removed, so there is no member left to add
-    /// again.
+    /// Empties a place whose member has learned that it was removed, and drops orders to add that
+    /// member again.
     pub(super) fn removed(&mut self, place: usize) {
         self.places[place].raft_id = None;
         self.places[place].state = State::Empty;
         self.operator.orders.retain(|order| *order != Order::Admit(place));
     }
 
-    /// A leader has answered a request.
+    /// Handles a leader's answer to a request of the operator.
     pub(super) fn answered(&mut self, leader: usize, asked: Asked, answer: &Answer) {
         self.note(format_args!("place {leader} answers {asked:?}: {answer:?}"));
         self.operator.asked_ms = None;
@@ -283,7 +290,7 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// A joiner learns that it was added.
+    /// Handles the arrival of a successful join's answer at the joiner.
     pub(super) fn admitted(&mut self, place: usize, joined: Joined, incarnation: u32) {
         if self.places[place].incarnation != incarnation {
             return;
@@ -312,7 +319,7 @@ mod tests {
     /// A member may have moved before it learned of its removal, and then waits to be added with
     /// its new address.
     #[test]
-    fn nobody_waits_for_a_member_that_was_removed_to_be_let_in() {
+    fn a_removal_cancels_the_order_to_admit_that_member() {
         let mut world = World::new(0, Scenario::default(), Kv::new(false));
         world.operator.orders = vec![Order::Admit(1), Order::Admit(2)];
         world.removed(1);

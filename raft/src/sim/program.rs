@@ -24,14 +24,14 @@ pub trait Program {
     fn machine(&mut self, host: Host) -> Self::Machine;
 
     /// Converts an entry for members that do not support the newest format
-    /// ([`Host::newest_format`]). An entry in the older format is returned unchanged. Programs with
-    /// one format only need neither.
+    /// ([`Host::newest_format`]). An entry in the older format is returned unchanged. A program
+    /// with only one format can ignore both this method and that flag.
     fn older_format(data: &Bytes) -> Bytes {
         data.clone()
     }
 
-    /// Whether snapshots contain [`Membership::learners`](crate::Membership::learners). Then most
-    /// new members join as learners.
+    /// Returns whether snapshots contain [`Membership::learners`](crate::Membership::learners). If
+    /// so, most new members join as learners.
     fn stores_learners() -> bool {
         false
     }
@@ -40,8 +40,8 @@ pub trait Program {
     /// group heals.
     fn turn(&mut self, turn: &mut Turn<'_, Self::Machine>);
 
-    /// A read barrier requested in a turn has completed; `machine` is the replica at that time. If
-    /// the member stops, this is never called.
+    /// Called when a read barrier that was requested in a turn has completed; `machine` is the
+    /// replica at that time. Never called if the member stops first.
     fn read_done(
         &mut self,
         read: ReadToken,
@@ -50,27 +50,29 @@ pub trait Program {
         now_ms: u64,
     );
 
-    /// The member instance of `host` has ended. Its replica is about to be dropped.
+    /// Called when the member instance of `host` has ended, with its replica.
     fn gone(&mut self, host: &Host, machine: Self::Machine);
 
-    /// Faults have ended. Clients may finish their operations, and should start few new ones.
+    /// Called when the faults have ended. Clients may finish their operations, and should start few
+    /// new ones.
     fn calm(&mut self) {}
 
-    /// Whether clients have been served since [`calm`](Self::calm). The group does not count as
-    /// healed before.
+    /// Returns whether clients have been served since [`calm`](Self::calm). Until then, the group
+    /// does not count as healed.
     fn content(&self) -> bool {
         true
     }
 
-    /// What watchers have seen since the last call, in order.
+    /// Returns the events that watchers have seen since the last call, in order.
     fn watched(&mut self) -> Vec<Watched> {
         Vec::new()
     }
 
-    /// Final checks after the group has healed, such as client histories and replica contents.
+    /// Runs final checks after the group has healed, such as of client histories and replica
+    /// contents.
     ///
     /// # Errors
-    /// The violation.
+    /// The violation that was found.
     fn check(
         &mut self,
         machines: &mut dyn Iterator<Item = &mut Self::Machine>,
@@ -80,19 +82,18 @@ pub trait Program {
 /// An event of a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watched {
-    /// A watcher, with a number that the program uses once, started with a view of everything up to
-    /// this index.
+    /// A watcher started with a view of everything up to this index.
     Began {
-        /// The number.
+        /// The watcher's number, which the program must not reuse.
         watcher: u64,
         /// The last index in the view.
         index: u64,
     },
     /// The watcher received the commit at this index.
     Saw {
-        /// The number.
+        /// The watcher's number.
         watcher: u64,
-        /// The commit.
+        /// The index of the commit.
         index: u64,
     },
 }
@@ -117,10 +118,10 @@ pub struct Host {
 }
 
 impl Host {
-    /// As [`NodeHandle::propose`](crate::NodeHandle::propose).
+    /// Proposes an entry like [`NodeHandle::propose`](crate::NodeHandle::propose).
     ///
     /// # Errors
-    /// As there.
+    /// The reason why the proposal was refused.
     pub fn propose(&self, epoch: Epoch, ticket: Ticket, data: Bytes) -> Result<(), Refusal> {
         let outcome = self.proposals.push(epoch, Proposal { ticket, data: data.clone() });
         let data = (self.older_format)(&data);
@@ -141,13 +142,13 @@ pub struct Turn<'a, M> {
 }
 
 impl<M: StateMachine> Turn<'_, M> {
-    /// The places with a running member.
+    /// Returns the places with a running member.
     pub fn up(&self) -> Vec<usize> {
         let places = self.places.iter().enumerate();
         places.filter(|(_, place)| place.running().is_some()).map(|(number, _)| number).collect()
     }
 
-    /// The replica at a place, if a member runs there.
+    /// Returns the replica at a place, if a member runs there.
     pub fn machine(&mut self, place: usize) -> Option<&mut M> {
         self.places.get_mut(place)?.running_mut().map(|running| &mut running.machine)
     }

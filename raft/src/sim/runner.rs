@@ -7,11 +7,11 @@ use super::program::Program;
 use super::scenario::Scenario;
 use super::world::{Report, run};
 
-/// Replays only this seed, and prints its history.
+/// The environment variable that selects one seed to replay, with its history printed.
 pub const SEED_VARIABLE: &str = "SKEP_SIM_SEED";
-/// First seed, instead of 0.
+/// The environment variable that sets the first seed, instead of 0.
 pub const FIRST_VARIABLE: &str = "SKEP_SIM_FIRST";
-/// Number of seeds.
+/// The environment variable that sets the number of seeds.
 pub const SEEDS_VARIABLE: &str = "SKEP_SIM_SEEDS";
 
 /// Runs `count` seeds from `first` on, on as many threads as there are processors. Returns the
@@ -25,6 +25,7 @@ pub fn run_seeds<P: Program>(
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let next = AtomicU64::new(first);
     let reports = Mutex::new(Vec::new());
+
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
@@ -42,13 +43,14 @@ pub fn run_seeds<P: Program>(
             });
         }
     });
+
     let mut reports = reports.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
     reports.sort_by_key(|report| report.seed);
     reports
 }
 
-/// The body of a test: runs one seed if [`SEED_VARIABLE`] is set, otherwise [`SEEDS_VARIABLE`] or
-/// `count` seeds. `test` is the command that runs the test again, such as
+/// Runs the simulation as the body of a test: one seed if [`SEED_VARIABLE`] is set, otherwise
+/// [`SEEDS_VARIABLE`] or `count` seeds. `test` is the command that runs the test again, such as
 /// `cargo test -p … -- name`.
 ///
 /// # Panics
@@ -72,6 +74,7 @@ pub fn check<P: Program>(
             program,
         ),
     };
+
     for report in &reports {
         if let Some(violation) = &report.violation {
             let seed = report.seed;
@@ -81,6 +84,7 @@ pub fn check<P: Program>(
             );
         }
     }
+
     let sum = |value: fn(&Report) -> u64| reports.iter().map(value).sum::<u64>();
     println!(
         "{} histories: {} virtual seconds, {} events, {} lives of members, {} entries committed, {} writes acknowledged; traces {:016x}",

@@ -21,7 +21,7 @@ pub enum Sabotage {
     ForgetLearners,
     /// Snapshots omit the members.
     SnapshotWithoutMembership,
-    /// Committed entries are applied a second time after a restart.
+    /// Committed entries are now and then applied a second time.
     ApplyTwice,
     /// Reads do not wait for the barrier.
     StaleRead,
@@ -40,7 +40,7 @@ pub enum Sabotage {
 }
 
 impl Sabotage {
-    /// All of them.
+    /// All bugs that can be injected.
     pub const ALL: [Self; 16] = [
         Self::SkipFsync,
         Self::AnswerBeforePersist,

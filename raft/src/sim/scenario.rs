@@ -84,6 +84,7 @@ impl FaultMix {
         if rng.random_range(0..8) == 0 {
             return Self::only_storms(rng);
         }
+
         let mut often = |max: u32| if rng.random_bool(0.5) { rng.random_range(0..max) } else { 0 };
         let (loss, duplication, delay) = (often(200), often(100), often(100));
         let mut on = || rng.random_bool(0.5);
@@ -120,19 +121,20 @@ impl FaultMix {
 }
 
 impl FaultMix {
-    /// Only contested elections with a crash during each, to test votes.
+    /// Draws a mix of only contested elections with a crash during each, to test that votes are
+    /// durable.
     fn only_storms(rng: &mut StdRng) -> Self {
         Self { storms: true, interval_ms: rng.random_range(700..2_000), ..Self::default() }
     }
 
-    /// Whether this history has only contested elections.
+    /// Returns whether this history has only contested elections.
     pub(super) fn is_storms(&self) -> bool {
         self.storms && !self.crashes && !self.partitions && !self.kills && !self.joins
     }
 }
 
-/// The group's tick settings: usually ours, sometimes without pre-votes, as in a group with a stock
-/// manager.
+/// Draws the group's tick settings: usually Skep's, sometimes without pre-votes, as in a group with
+/// a stock manager.
 pub(super) fn timing(rng: &mut StdRng, mix: &FaultMix) -> Timing {
     // Pre-votes prevent most contested elections.
     let pre_vote = rng.random_bool(if mix.is_storms() { 0.2 } else { 0.8 });
@@ -145,8 +147,8 @@ const FAR_APART_ONE_IN: u32 = 5;
 /// timeout.
 const FAR_WAY_MS: std::ops::Range<u64> = 20..450;
 
-/// The minimum latency of every message. Drawn from a separate random source, so that other
-/// histories do not change.
+/// Draws the minimum latency of every message. Uses a separate random source, so that the draw does
+/// not affect the rest of the history.
 pub(super) fn way_ms(seed: u64) -> u64 {
     let mut rng = StdRng::seed_from_u64(!seed);
     if rng.random_range(0..FAR_APART_ONE_IN) == 0 { rng.random_range(FAR_WAY_MS) } else { 0 }

@@ -12,7 +12,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// With `print`, every line is also written to standard error.
+    /// Creates an empty trace. With `print`, every line is also written to standard error.
     pub fn new(print: bool) -> Self {
         Self { hash: 0xcbf2_9ce4_8422_2325, events: 0, print }
     }
@@ -49,7 +49,8 @@ impl fmt::Write for Mixer {
     }
 }
 
-/// A 64-bit hash over eight bytes at a time, because histories hash each entry several times.
+/// Computes a 64-bit hash, eight bytes at a time. It must be fast, because histories hash each
+/// entry several times.
 pub fn hash_bytes(bytes: &[u8]) -> u64 {
     let mix =
         |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -99,6 +99,7 @@ impl<P: Program> World<P> {
             keep_entries: rng.random_range(0..15),
             uncommitted_bytes_max: [66_000, 200_000, 1 << 20][rng.random_range(0..3)],
         };
+
         let tick_ms = timing.tick.as_millis() as u64;
         let places = (0..scenario.places).map(|number| Place::new(number, tick_ms)).collect();
         Self {
@@ -210,12 +211,13 @@ impl<P: Program> World<P> {
         Err(Violation::new("healing", detail))
     }
 
-    /// What the group lacks to be healed: one active leader, all members running and up to date,
-    /// nobody else running, and clients served.
+    /// Returns why the group is not healed yet, or `None` if it is. A healed group has one active
+    /// leader, all members running and up to date, nobody else running, and its clients served.
     fn missing_for_health(&self) -> Option<String> {
         if let Some(order) = self.operator.orders.first() {
             return Some(format!("the operator is at {order:?}"));
         }
+
         let running: BTreeMap<usize, &Running<P::Machine>> = self
             .places
             .iter()
@@ -228,6 +230,7 @@ impl<P: Program> World<P> {
         if status.role != Role::Leader {
             return Some("nobody leads".to_owned());
         }
+
         if leader.core.membership().learners().len() > 0 {
             return Some("a member does not vote yet".to_owned());
         }
@@ -235,6 +238,7 @@ impl<P: Program> World<P> {
             let members = leader.core.membership().len();
             return Some(format!("{members} members, {} running", running.len()));
         }
+
         for (number, member) in &running {
             let here = member.core.status();
             if leader.core.membership().get(here.own).is_none() {
@@ -256,6 +260,7 @@ impl<P: Program> World<P> {
                 ));
             }
         }
+
         if self.program.content() { None } else { Some("clients are not served".to_owned()) }
     }
 
@@ -282,7 +287,7 @@ impl<P: Program> World<P> {
         self.program.check(&mut machines)
     }
 
-    /// The places with a running member.
+    /// Returns the places with a running member.
     pub(super) fn up(&self) -> Vec<usize> {
         let places = self.places.iter().enumerate();
         places.filter(|(_, place)| place.running().is_some()).map(|(number, _)| number).collect()
@@ -307,7 +312,8 @@ impl<P: Program> World<P> {
         Ok(())
     }
 
-    /// The place whose process an event concerns. A paused process gets it later.
+    /// Returns the place whose process handles an event, so that the event can be delayed while the
+    /// process is paused.
     fn place_of(&self, event: &SimEvent) -> Option<usize> {
         match event {
             SimEvent::Tick { place, .. }
@@ -382,7 +388,7 @@ impl<P: Program> World<P> {
         Ok(())
     }
 
-    /// The latency of a message between two places, per copy.
+    /// Draws the latency of each delivered copy of a message between two places.
     pub(super) fn arrivals(&mut self, from: usize, to: usize) -> Vec<u64> {
         let now_ms = self.queue.now_ms;
         if !self.network.open(from, to, now_ms) {
@@ -394,7 +400,7 @@ impl<P: Program> World<P> {
         arrivals.into_iter().map(|way| far + way).collect()
     }
 
-    /// The configuration of a new member instance.
+    /// Returns the configuration for a new member instance.
     pub(super) fn config(&mut self, place: usize) -> Config {
         let says_addr = self.sabotage() != Some(Sabotage::HideAddress);
         Config {

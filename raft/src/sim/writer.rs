@@ -98,7 +98,8 @@ impl<P: Program> World<P> {
         Ok(())
     }
 
-    /// The log of a member failed. The member stops, and restarts later.
+    /// Handles a failure of a member's log: the member stops, and restarts later. A failure without
+    /// an injected disk fault is a violation.
     pub(super) fn storage_failed(
         &mut self,
         place: usize,

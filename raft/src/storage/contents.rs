@@ -1,5 +1,5 @@
-//! The state that a log's batches add up to, and which batch may come next. Used by the running log
-//! and by its replay.
+//! The state that results from applying a log's batches, and the check of which batch may come
+//! next. Used by the running log and by its replay.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use crate::{Batch, Entry, Identity, StorageError};
 use super::frame::FRAME_ALIGN_BYTES;
 use super::records::StateRecord;
 
-/// See the module. Entry data is shared with the caller.
+/// The identity, state and entries of a log, in memory. Entry data is shared with the caller.
 #[derive(Clone, Debug)]
 pub struct Contents {
     identity: Identity,
@@ -23,12 +23,12 @@ pub struct Contents {
 pub struct Gap;
 
 impl Contents {
-    /// The contents of a new log.
+    /// Creates the contents of a new, empty log.
     pub fn new(identity: Identity) -> Self {
         Self::begun(identity, 0)
     }
 
-    /// The contents of a log without entries that starts after entry `compacted`.
+    /// Creates the contents of an empty log that starts after entry `compacted`.
     pub fn begun(identity: Identity, compacted: u64) -> Self {
         let state = StateRecord { compacted, last: compacted, ..StateRecord::default() };
         Self { identity, state, entries: VecDeque::new(), bytes: 0 }
@@ -50,8 +50,8 @@ impl Contents {
         &self.entries
     }
 
-    /// Approximate upper limit of the entries' size in the file, however they are divided into
-    /// frames.
+    /// Returns an approximate upper limit of the entries' size in the file, however they are
+    /// divided into frames.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -141,8 +141,9 @@ mod tests {
         list.into_iter()
     }
 
-    /// What a batch with a state `compacted`..`last` and its last `count` entries leaves of a log
-    /// with entries 3 to 10.
+    /// Applies a batch to a log with entries 3 to 10 of term 1, and returns the index and term of
+    /// each resulting entry. The batch has the range `compacted`..`last`, and holds the last
+    /// `count` entries, of term 2.
     fn after(compacted: u64, last: u64, count: u64) -> Option<Vec<(u64, u64)>> {
         let mut contents = contents(2, 10);
         let state = StateRecord { compacted, last, ..StateRecord::default() };
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_a_gap_is_noticed() {
+    fn a_batch_that_leaves_a_gap_is_rejected() {
         assert_eq!(after(2, 13, 2), None, "entry 11 is missing");
         assert_eq!(after(1, 10, 0), None, "the beginning comes back");
         assert_eq!(after(2, 1, 0), None, "ends before it begins");

@@ -36,8 +36,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The disk's error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// The sorted names of all entries of the folder. An entry that is not a regular file fails to
-    /// open later, with an error that says what it is.
+    /// Returns the sorted names of all entries of the folder. An entry that is not a regular file
+    /// fails to open later, with an error that says what it is.
     ///
     /// # Errors
     /// The disk's error.
@@ -49,20 +49,20 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The disk's error. It is then unknown which names are durable.
     fn sync_dir(&self) -> io::Result<()>;
 
-    /// The file's full path, for messages.
+    /// Returns the file's full path, for use in messages.
     fn describe(&self, name: &str) -> String;
 }
 
 /// An open file with positional reads and writes. Handles can be shared, and see each other's
 /// writes.
 pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
-    /// Length in bytes.
+    /// Returns the file's length in bytes.
     ///
     /// # Errors
     /// The disk's error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the file is empty.
+    /// Returns whether the file is empty.
     ///
     /// # Errors
     /// The disk's error.

@@ -58,9 +58,10 @@ pub struct FileLog {
 /// Writes this member's snapshots while the log continues.
 struct Stage {
     disk: Arc<dyn Disk>,
-    /// The log's, replaced with it.
+    /// The same sealer as the log's. A key rotation replaces both.
     sealer: Mutex<Arc<Sealer>>,
-    /// The error of a failed disk, as text. The log writes nothing more either.
+    /// The first storage error while staging, as text. Once it is set, the log writes nothing more
+    /// either.
     failed: Mutex<Option<String>>,
 }
 
@@ -84,7 +85,7 @@ struct Open {
     journal: Journal,
     witness: Witness,
     contents: Contents,
-    /// With more obsolete data than this the file is rewritten.
+    /// The file is rewritten when it holds more obsolete bytes than this.
     garbage_bytes_max: u64,
 }
 
@@ -95,8 +96,8 @@ impl Open {
 }
 
 impl FileLog {
-    /// A log in this folder. Reads and writes nothing before [`LogStore::load`] or
-    /// [`LogStore::create`].
+    /// Creates a handle for the log in the folder `disk`. Reads and writes nothing before
+    /// [`LogStore::load`] or [`LogStore::create`].
     pub fn new(disk: Arc<dyn Disk>, keys: &Keyring, config: FileLogConfig) -> Self {
         let sealer = Arc::new(Sealer::new(keys));
         let stage = Stage {
@@ -122,7 +123,8 @@ impl FileLog {
         written.and(removed).map_err(io_error(format!("write {file}")))
     }
 
-    /// Runs a call. Fails after an earlier final error, and remembers a new one.
+    /// Runs a storage operation, unless an earlier one has failed for good. Remembers a new final
+    /// error.
     fn call<R>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<R, StorageError>,
@@ -161,9 +163,9 @@ impl FileLog {
         Ok(())
     }
 
-    /// Rewrites the log file without obsolete data. Returns false if no other file can be written,
-    /// for lack of space or of file descriptors. Then the current file stays in use, and may grow
-    /// by as much again before the next attempt.
+    /// Rewrites the log file without obsolete data. Returns false if the new file cannot be
+    /// written, for lack of space or of file descriptors. Then the current file stays in use, and
+    /// the next attempt waits until the configured amount of obsolete data has accumulated again.
     fn rewrite_if_possible(&mut self) -> Result<bool, StorageError> {
         let Some(mut open) = self.open.take() else { return Ok(false) };
         let first = open.journal.number() + 1;
@@ -195,7 +197,7 @@ impl FileLog {
         self.switch_to(journal, contents, witness)
     }
 
-    /// Makes a new file the log, which was synced.
+    /// Renames a new, already synced file to be the log, and continues with it.
     fn switch_to(
         &mut self,
         journal: Journal,
@@ -224,14 +226,17 @@ impl FileLog {
         Ok(())
     }
 
-    /// The file is rewritten at each start, because what is read may be only in the system's cache:
-    /// after a failed sync, the cache still returns the data as if it were written. If the previous
-    /// process stopped because of such a failure, this one would trust the data and lose it at the
-    /// next power failure.
+    /// Loads the folder, and rewrites the log file.
+    ///
+    /// The file is rewritten at each start, because the data that was read may be only in the
+    /// system's cache: after a failed sync, the cache still returns the data as if it were written.
+    /// If the previous process stopped because of such a failure, this one would trust the data and
+    /// lose it at the next power failure.
     fn load_folder(&mut self) -> Result<Option<Recovered>, StorageError> {
         if layout::inspect(&*self.disk)? == FolderState::Nothing {
             return Ok(None);
         }
+
         let path = self.disk.describe(LOG_NAME);
         let file = self.disk.open(LOG_NAME).map_err(io_error(format!("open {path}")))?;
         let witness = self.witness()?;
@@ -244,6 +249,7 @@ impl FileLog {
             snapshot: self.newest_usable(contents.state())?,
             entries: contents.entries().iter().cloned().collect(),
         };
+
         let snapshots = contents.state().snapshots.iter();
         let listed: Vec<_> = snapshots.map(|s| snapshot_name(s.index, s.term)).collect();
         layout::remove_temp_files(&*self.disk)?;
@@ -257,7 +263,8 @@ impl FileLog {
             .map_err(io_error(format!("open {}", self.disk.describe(WITNESS_NAME))))
     }
 
-    /// The newest snapshot, or, if that is damaged, an older one from which the log continues.
+    /// Reads the newest snapshot, or, if that is damaged, an older one from which the log
+    /// continues.
     fn newest_usable(&self, state: &StateRecord) -> Result<Option<Snapshot>, StorageError> {
         let mut first_error = None;
         for record in state.snapshots.iter().rev().filter(|s| s.index >= state.compacted) {
@@ -276,6 +283,7 @@ impl FileLog {
                 }
             }
         }
+
         match first_error {
             // If the log starts at the first entry, no snapshot is needed.
             Some(error) if state.compacted > 0 => Err(error),
@@ -318,7 +326,8 @@ impl FileLog {
         let mut unlisted = Vec::new();
         if let Some(snapshot) = &batch.snapshot {
             let written = snapshot_file::write(&*self.disk, &self.sealer, snapshot);
-            // A member without a log is joining, and whoever waits for that needs the error.
+            // A member with an empty log is joining. Do not retry for it: the caller that waits for
+            // the join needs the error.
             let record = written
                 .map_err(|error| if state.last == 0 { error.into_final() } else { error })?;
             unlisted = std::mem::replace(&mut state.snapshots, vec![record]);
@@ -388,7 +397,8 @@ impl FileLog {
             .apply(state.clone(), std::iter::empty())
             .expect("the newest snapshot lies on the log, and nothing beyond it is dropped");
         if !self.rewrite_if_possible()? {
-            // The present file has to say that the entries and the snapshots are gone.
+            // The file could not be rewritten, so record in the current one that the entries and
+            // the snapshots are gone.
             self.commit(state, &[])?;
         }
         self.remove_files(&unlisted)

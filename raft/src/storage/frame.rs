@@ -68,7 +68,7 @@ pub fn aligned(offset: u64) -> u64 {
 }
 
 impl Header {
-    /// `None` if these bytes do not start a frame.
+    /// Parses a header. Returns `None` if these bytes do not start a frame.
     pub fn read(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
         let (magic, rest) = bytes.split_first_chunk::<4>()?;
         let (sealed_bytes, rest) = rest.split_first_chunk::<4>()?;
@@ -88,7 +88,7 @@ impl Header {
         into[16..HEADER_BYTES].copy_from_slice(&self.key.0.to_le_bytes());
     }
 
-    /// Length of the frame without the padding after it.
+    /// Returns the length of the frame without the padding after it.
     pub fn frame_bytes(&self) -> u64 {
         HEADER_BYTES as u64 + u64::from(self.sealed_bytes)
     }
@@ -103,7 +103,7 @@ impl FramePosition {
     }
 }
 
-/// Replaces the contents of `buffer` by the frame.
+/// Encodes and encrypts a record as a frame, replacing the contents of `buffer`.
 pub fn encode(
     sealer: &Sealer,
     position: FramePosition,
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_byte_of_a_frame_is_taken() {
+    fn a_frame_with_any_flipped_byte_is_rejected() {
         let frame = encoded(FramePosition::Head, 7);
         for at in 0..frame.len() {
             let mut flipped = frame.clone();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_torn_off_is_no_unknown_key() {
+    fn a_torn_frame_is_not_reported_as_an_unknown_key() {
         let mut frame = encoded(FramePosition::Head, 7);
         let len = frame.len();
         frame[len - 20..].fill(0);

@@ -61,6 +61,8 @@ impl Journal {
         let path = disk.describe(LOG_NAME);
         let failed = || io_error(format!("rewrite {path}"));
         let file = disk.create(LOG_TEMP_NAME).map_err(failed())?;
+
+        // The first frame also holds the identity, and its seal identifies the file.
         let mut parts = parts(contents).into_iter();
         let whole_through = first + parts.len() as u64 - 1;
         let mut state =
@@ -76,6 +78,7 @@ impl Journal {
         encode(sealer, FramePosition::Head, first, &head, &mut buffer)?;
         let id = SealId::of(&buffer).expect("a frame ends in its seal");
         file.write_at(0, &buffer).map_err(failed())?;
+
         let mut journal = Self {
             tail: aligned(buffer.len() as u64),
             len: buffer.len() as u64,
@@ -86,6 +89,7 @@ impl Journal {
             buffer,
             path: path.clone(),
         };
+
         for part in parts {
             journal.write(sealer, &record(part, None)).map_err(|error| match error {
                 WriteError::TooLarge(error) => error,
@@ -141,22 +145,22 @@ impl Journal {
         Ok(())
     }
 
-    /// Number of the last batch.
+    /// Returns the number of the last batch.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// The keys that the frames are encrypted with.
+    /// Returns the ids of the keys that the frames are encrypted with.
     pub fn keys(&self) -> &BTreeSet<KeyId> {
         &self.keys
     }
 
-    /// Bytes used by frames.
+    /// Returns the number of bytes that frames occupy.
     pub fn used_bytes(&self) -> u64 {
         self.tail
     }
 
-    /// Size of the file.
+    /// Returns the size of the file, including preallocated space.
     pub fn file_bytes(&self) -> u64 {
         self.len
     }

@@ -22,7 +22,7 @@ const FORMAT_PREFIX: &str = "skep-raft ";
 /// Longer than any version text; a longer file is not ours.
 const FORMAT_BYTES_MAX: u64 = 64;
 
-/// What to do about a folder that is not trustworthy.
+/// Advice for the operator, appended to errors about a damaged folder.
 pub const REJOIN: &str = "while other managers run, remove this one from the group, delete the folder and join again: they \
      have everything. Only when there is no other manager left, restore the folder from a backup made while the manager was \
      stopped: what was written since is lost";
@@ -32,7 +32,7 @@ pub const REJOIN: &str = "while other managers run, remove this one from the gro
 pub enum FolderState {
     /// Empty, except for remains of an incomplete creation.
     Nothing,
-    /// Complete.
+    /// The folder holds a completely created log.
     Whole,
 }
 
@@ -45,7 +45,7 @@ pub fn io_error(action: impl Into<String>) -> impl FnOnce(io::Error) -> StorageE
     }
 }
 
-/// The file name of a snapshot.
+/// Returns the file name of a snapshot.
 pub fn snapshot_name(index: u64, term: u64) -> String {
     format!("{SNAPSHOT_PREFIX}{index:020}-{term:020}")
 }
@@ -119,11 +119,11 @@ pub fn finish(disk: &dyn Disk) -> Result<(), StorageError> {
         .map_err(io_error(format!("rename {}", disk.describe(LOG_TEMP_NAME))))
 }
 
-/// Removes a log that could not be written to the end, so that another one can be: see
-/// [`remove_temp_files`]. Opens no file.
+/// Durably removes an incompletely written temporary log, so that another one can be written under
+/// its name: see [`remove_temp_files`]. Needs no new file descriptor.
 pub fn discard_log_temp(disk: &dyn Disk) -> Result<(), StorageError> {
     let removed = match disk.remove(LOG_TEMP_NAME) {
-        // It was not even created.
+        // The file was never created.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         removed => removed.and_then(|()| disk.sync_dir()),
     };

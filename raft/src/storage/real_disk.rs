@@ -17,7 +17,7 @@ const LOCK_NAME: &str = "lock";
 #[derive(Debug)]
 pub struct RealDisk {
     path: PathBuf,
-    /// Open for syncing names.
+    /// The folder itself, kept open to sync its entries.
     dir: File,
     _lock: FileLock,
 }
@@ -54,7 +54,8 @@ impl RealDisk {
         }
     }
 
-    /// Names come from this crate only. This guards against one that would leave the folder.
+    /// Returns the path of a file in the folder. Names come from this crate only, but one that
+    /// would lead out of the folder is rejected anyway.
     fn at(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name.starts_with('.') || name.contains('/') {
             return Err(io::Error::new(
@@ -116,7 +117,8 @@ impl Disk for RealDisk {
 #[derive(Debug)]
 struct RealFile(File);
 
-/// Refuses what can be opened and is no file, such as a device or a named pipe.
+/// Wraps a regular file. Rejects anything else that can be opened, such as a device or a named
+/// pipe.
 fn plain(file: File) -> io::Result<Box<dyn DiskFile>> {
     if file.metadata()?.is_file() {
         Ok(Box::new(RealFile(file)))

@@ -20,13 +20,13 @@ pub struct FrameRecord {
 }
 
 impl FrameRecord {
-    /// The record of an appended batch.
+    /// Builds the record of an appended batch.
     pub fn batch(state: StateRecord, entries: &[Entry]) -> Self {
         Self { state, head: None, entries: entries.iter().map(EntryRecord::new).collect() }
     }
 
-    /// The entries with their indexes. `None` if an entry type is unknown or there are too many
-    /// entries.
+    /// Removes the entries from the record and returns them with their indexes. Returns `None` if
+    /// an entry type is unknown or there are too many entries.
     pub fn take_entries(&mut self) -> Option<Vec<Entry>> {
         let records = std::mem::take(&mut self.entries);
         let first = (self.state.last + 1).checked_sub(records.len() as u64)?;
@@ -66,7 +66,7 @@ impl EntryRecord {
         Self { term: entry.term, kind, data: entry.data.clone() }
     }
 
-    /// `None` for an unknown entry type.
+    /// Converts the record to an entry. Returns `None` for an unknown entry type.
     fn into_entry(self, index: u64) -> Option<Entry> {
         let kind = match self.kind {
             0 => EntryKind::Normal,
@@ -78,12 +78,12 @@ impl EntryRecord {
     }
 }
 
-/// Written with every batch.
+/// The hard state, the range of the log and the list of snapshots. Written with every batch.
 #[derive(Clone, PartialEq, Message)]
 pub struct StateRecord {
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// 0 for none.
+    /// The raft id that this member voted for, or 0 if it has not voted.
     #[prost(uint64, tag = "2")]
     pub vote: u64,
     #[prost(uint64, tag = "3")]
@@ -167,7 +167,7 @@ impl IdentityRecord {
         }
     }
 
-    /// `None` if a member record is invalid.
+    /// Decodes the identity. Returns `None` if a member record is invalid.
     pub fn into_identity(self) -> Option<Identity> {
         Some(Identity {
             own: Member::decode(&self.own)?,

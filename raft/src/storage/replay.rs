@@ -91,7 +91,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Checks whether data after the last valid batch may be cut off.
+    /// Checks that whatever follows the last valid batch may be cut off. `what` describes the
+    /// broken frame there; it is `None` if only zeros follow.
     fn check_tail(
         &self,
         reader: &Reader<'_>,
@@ -102,20 +103,26 @@ impl Replay {
         let (last, next) = (self.number, self.number + 1);
         let after = self.contents.state().last;
         let what = what.map(|what| format!("batch {next}, after entry {after}, {what}"));
+
+        // The witness proves that the next batch was acknowledged.
         if let Some(batch) = witnessed.filter(|batch| *batch >= next) {
             let what = what.map(|what| format!(": {what}")).unwrap_or_default();
             return Err(reader.damaged(&format!(
                 "batch {batch} was acknowledged, but the newest complete one is {last}{what}"
             )));
         }
+
+        // The next batch was durable before the file was renamed, so it cannot be torn.
         if next <= self.whole_through {
             let what = what.unwrap_or_else(|| format!("batch {next} is missing"));
             return Err(reader.damaged(&what));
         }
+
         let Some(what) = what else { return Ok(()) };
         if let Some(later) = reader.later(at, next, self.id)? {
             return Err(reader.damaged(&format!("{what}, and batch {later} follows it")));
         }
+
         tracing::warn!(
             "{}: {what}; it was never acknowledged, so it is cut off as what a crash left of it",
             reader.path
@@ -124,13 +131,13 @@ impl Replay {
     }
 }
 
-/// What follows the last valid batch.
+/// The data that follows the last valid batch.
 enum NextFrame {
     /// The next batch, and its end offset.
     Frame(FrameRecord, u64),
     /// Zeros up to the end of the file.
     End,
-    /// Something else.
+    /// Neither the next batch nor zeros, with a description for the error message.
     Broken(&'static str),
 }
 
@@ -186,15 +193,15 @@ impl Reader<'_> {
                 what: format!("{} (batch {number})", self.path),
                 key,
             }),
-            // A torn one fails authentication.
+            // A torn frame would have failed authentication, so this one is damaged.
             Err(FrameError::Unreadable) => {
                 Err(self.damaged(&format!("batch {number} cannot be read")))
             }
         }
     }
 
-    /// Finds a batch with a higher number than `next`, after the offset `at` where that one should
-    /// be.
+    /// Searches for a batch with a higher number than `next`, behind the offset `at` where batch
+    /// `next` should be.
     fn later(&self, at: u64, next: u64, file: SealId) -> Result<Option<u64>, StorageError> {
         let possible = next + 1..=next + self.len.saturating_sub(at) / FRAME_ALIGN_BYTES;
         let mut tried = 0;
@@ -222,7 +229,8 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// The header at this offset; `None` if there is none, or if its frame would exceed the file.
+    /// Reads the header at this offset. Returns `None` if there is none, or if its frame would
+    /// exceed the file.
     fn header(&self, at: u64) -> Result<Option<Header>, StorageError> {
         if self.len.saturating_sub(at) < HEADER_BYTES as u64 {
             return Ok(None);

@@ -34,7 +34,8 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// The associated data, with a fixed width: a tag for this use and version, then the slot.
+    /// Returns the associated data, with a fixed width: a tag for this use and version, then the
+    /// slot.
     fn associated(self) -> [u8; 34] {
         let mut data = [0; 34];
         data[..8].copy_from_slice(b"skeplog2");
@@ -66,7 +67,7 @@ impl Slot {
 pub struct SealId([u8; NONCE_LEN]);
 
 impl SealId {
-    /// The seal at the end of an encrypted record; `None` if it is too short.
+    /// Returns the seal at the end of an encrypted record, or `None` if the record is too short.
     pub fn of(sealed: &[u8]) -> Option<Self> {
         let (rest, _) = sealed.split_last_chunk::<KEY_ID_BYTES>()?;
         rest.last_chunk().copied().map(Self)
@@ -94,12 +95,12 @@ impl Sealer {
         Self { current: ring.current.id(), keys: keys.collect() }
     }
 
-    /// The key that encrypts.
+    /// Returns the id of the key that encrypts new records.
     pub fn current(&self) -> KeyId {
         self.current
     }
 
-    /// Whether the keyring has this key.
+    /// Returns whether the keyring has this key.
     pub fn holds(&self, key: KeyId) -> bool {
         self.keys.contains_key(&key)
     }
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_opens_only_as_what_it_was_sealed_as() {
+    fn a_record_decrypts_only_in_the_slot_it_was_encrypted_for() {
         let sealer = Sealer::new(&ring(1));
         let chunk = |number, last| Slot::Chunk { index: 5, term: 2, number, last };
         let slots = [
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_byte_and_no_cut_opens() {
+    fn a_corrupted_or_truncated_record_does_not_decrypt() {
         let sealer = Sealer::new(&ring(1));
         let sealed = sealer.seal(Slot::Witness, b"secret".to_vec());
         for at in 0..sealed.len() {
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_named_and_an_older_one_opens() {
+    fn an_unknown_key_is_reported_and_an_older_key_decrypts() {
         let sealed = Sealer::new(&ring(1)).seal(Slot::Witness, b"secret".to_vec());
         let old = DataKey::new([1; 32]);
         assert_eq!(

@@ -39,15 +39,15 @@ pub struct Faults {
     pub capacity_bytes: Option<u64>,
     /// Reads of these files fail.
     pub unreadable: Vec<String>,
-    /// No file can be created or opened, as when the process has too many open already. Open ones
-    /// can be used.
+    /// Creating or opening a file fails, as when the process is out of file descriptors. Files that
+    /// are already open still work.
     pub no_more_files: bool,
     /// Syncs report success without effect, to show that tests detect it.
     pub syncs_lie: bool,
 }
 
 impl SimDisk {
-    /// An empty disk; `label` is the folder's name in messages.
+    /// Creates an empty disk. `label` is the folder's name in messages.
     pub fn new(label: impl Into<String>) -> Self {
         Self { label: label.into(), state: Arc::default() }
     }
@@ -87,18 +87,18 @@ impl SimDisk {
         state.faults.sync_fails_after = None;
     }
 
-    /// Number of changes since the disk's creation, for [`Faults::power_out_at`].
+    /// Returns the number of changes since the disk's creation, for [`Faults::power_out_at`].
     pub fn changes(&self) -> u64 {
         self.state.lock().changes
     }
 
-    /// Total size of all files, for [`Faults::capacity_bytes`].
+    /// Returns the total size of all files, for [`Faults::capacity_bytes`].
     pub fn used_bytes(&self) -> u64 {
         let state = self.state.lock();
         state.files.values().map(|file| file.current.len() as u64).sum()
     }
 
-    /// Number of successful syncs since the disk's creation.
+    /// Returns the number of successful syncs since the disk's creation.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
@@ -117,13 +117,13 @@ impl SimDisk {
         }
     }
 
-    /// The current contents of a file.
+    /// Returns the current contents of a file.
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state.lock();
         state.names.get(name).map(|id| state.files[id].current.clone())
     }
 
-    /// An independent copy with the same contents, all durable.
+    /// Returns an independent copy with the same contents, all durable.
     pub fn copy(&self) -> Self {
         let from = self.state.lock();
         let mut state = State { next_file: from.next_file, ..State::default() };
@@ -201,8 +201,8 @@ impl Disk for SimDisk {
         if !state.faults.syncs_lie {
             state.name_changes.clear();
             state.durable_names = state.names.clone();
-            // No crash can restore them. A handle that is still open becomes invalid, which is
-            // stricter than a real disk.
+            // No crash can restore removed files now. A handle that is still open becomes invalid,
+            // which is stricter than a real disk.
             state.drop_nameless();
         }
         Ok(())
@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_synced_survives_and_what_was_not_may_not() {
+    fn a_crash_may_lose_keep_or_tear_an_unsynced_write() {
         let (mut lost, mut kept, mut torn) = (0, 0, 0);
         for seed in 0..200 {
             let disk = SimDisk::new("sim");
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_durable_only_with_its_folder() {
+    fn a_new_file_may_be_lost_until_its_folder_is_synced() {
         let mut seen = [false; 2];
         for seed in 0..50 {
             let disk = SimDisk::new("sim");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_is_not_healed_by_the_next() {
+    fn a_later_sync_does_not_recover_the_data_of_a_failed_one() {
         let mut lost = false;
         for changes in 0..20 {
             let disk = SimDisk::new("sim");

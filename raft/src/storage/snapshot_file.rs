@@ -33,7 +33,7 @@ const HEADER_BYTES_MAX: usize = 1 << 20;
 /// it.
 const DATA_BYTES_MAX: u64 = 16 << 30;
 
-/// What to do about a damaged snapshot.
+/// Advice for the operator, appended to errors about a damaged snapshot.
 const ADVICE: &str = "move the file away and start again if an older snapshot and the log can replace it; otherwise \
      remove this manager from the group, delete its folder and join again";
 
@@ -48,7 +48,7 @@ pub fn write(
     let staged = write_temp(disk, sealer, &temp, meta.clone(), data.clone().into());
     let staged = staged.map_err(|error| match error {
         StageError::Storage(error) => error,
-        // The reason is the disk: the bytes are in memory already.
+        // The data is already in memory, so the cause must be the disk.
         StageError::Contents(error) => {
             let reason = std::error::Error::source(&error).map(ToString::to_string);
             let reason = reason.unwrap_or_else(|| error.to_string());
@@ -101,9 +101,11 @@ fn name(
     Ok(SnapshotRecord { index, term, key: staged.key.0, file_bytes: staged.file_bytes })
 }
 
-/// A file that cannot be created or written is an error of this snapshot alone, whatever the
-/// reason: the log may still be written, and says so itself if not. That cannot be said of a failed
-/// sync.
+/// Writes a snapshot to the file `temp`, and syncs it.
+///
+/// A failure to create or write the file affects only this snapshot, whatever the reason: the log
+/// may still be writable, and reports its own error if it is not. A failed sync is a final storage
+/// error.
 fn write_temp(
     disk: &dyn Disk,
     sealer: &Sealer,
@@ -118,6 +120,7 @@ fn write_temp(
         io::Error::new(error.kind(), text)
     };
     let file = disk.create(temp).map_err(|error| SnapshotError::new(not_written(error)))?;
+
     let mut writer = Writer {
         file: &*file,
         sealer,
@@ -130,6 +133,7 @@ fn write_temp(
         offset: 0,
         failed: None,
     };
+
     writer.frame.extend(SnapshotHeader::new(&meta, bytes).encode_to_vec());
     let written = writer.seal().and_then(|()| contents.write_to(&mut writer));
     let written = written.and_then(|()| writer.finish());
@@ -137,6 +141,7 @@ fn write_temp(
         disk.remove(temp).map_err(io_error(format!("remove {}", disk.describe(temp))))?;
         return Err(SnapshotError::new(error).into());
     }
+
     file.sync().map_err(io_error(format!("write {}", disk.describe(temp))))?;
     Ok(StagedSnapshot { meta, file_bytes: writer.offset, key: sealer.current() })
 }
@@ -242,6 +247,7 @@ pub fn read(
     if reader.len()? != record.file_bytes {
         return Err(damaged(&path, "it is not as long as it was written"));
     }
+
     let (header, last) = reader.header()?;
     if header.data_bytes > DATA_BYTES_MAX {
         return Err(damaged(&path, "its header gives an impossible size"));
@@ -250,6 +256,7 @@ pub fn read(
     if last != (reader.data_chunks == 0) {
         return Err(damaged(&path, "its header does not belong to its data"));
     }
+
     let mut data = Vec::with_capacity(header.data_bytes as usize);
     for number in 1..=reader.data_chunks {
         data.extend_from_slice(&reader.chunk(number)?);
@@ -282,8 +289,8 @@ impl Reader<'_> {
         self.file.len().map_err(io_error(format!("read {}", self.path)))
     }
 
-    /// The header, and whether it is the only chunk; its authentication shows that before the
-    /// contents are known.
+    /// Reads the header, and returns whether it is the only chunk. That flag is part of the
+    /// authenticated data, so both values are tried.
     fn header(&mut self) -> Result<(SnapshotHeader, bool), StorageError> {
         let sealed = self.frame(HEADER_BYTES_MAX)?;
         let (index, term) = (self.record.index, self.record.term);
@@ -334,8 +341,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A key id that neither the keyring nor the log's record has is a corrupt byte, not another
-    /// key.
+    /// Returns the error for a chunk whose key is not in the keyring. If the log's record names
+    /// another key for this snapshot, the key id in the chunk is corrupt.
     fn unknown(&self, key: KeyId) -> StorageError {
         if key.0 == self.record.key {
             StorageError::UnknownKey { what: self.path.to_owned(), key }

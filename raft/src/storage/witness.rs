@@ -32,7 +32,8 @@ impl Witness {
         }
     }
 
-    /// The last batch known to be acknowledged; `None` if the file has no valid record.
+    /// Returns the number of the last batch known to be acknowledged, or `None` if the file has no
+    /// valid record.
     pub fn read(&self, sealer: &Sealer) -> Option<u64> {
         let mut sealed = [0; RECORD_BYTES];
         self.0.read_at(0, &mut sealed).ok()?;

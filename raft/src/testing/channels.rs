@@ -11,7 +11,7 @@ use skep_proto::raftpb;
 
 use crate::{Member, Membership, NodeHandle, ProbeError, RaftId, Transport};
 
-/// See the module. Each node has its own [`Wire`] into it.
+/// An in-process network of nodes. Each node has its own [`Wire`] into it.
 #[derive(Clone, Default)]
 pub struct Channels {
     inner: Arc<Mutex<Inner>>,
@@ -20,22 +20,22 @@ pub struct Channels {
 #[derive(Default)]
 struct Inner {
     nodes: BTreeMap<RaftId, NodeHandle>,
-    /// Members that nothing reaches and nothing leaves.
+    /// Isolated members: all messages from and to them are lost.
     cut: BTreeSet<RaftId>,
 }
 
 impl Channels {
-    /// A node's end.
+    /// Creates the transport for one node.
     pub fn wire(&self) -> Arc<Wire> {
         Arc::new(Wire { channels: self.clone() })
     }
 
-    /// A node can be reached from now on.
+    /// Makes a node reachable.
     pub fn connect(&self, node: NodeHandle) {
         self.inner.lock().nodes.insert(node.own(), node);
     }
 
-    /// A node is gone.
+    /// Makes a node unreachable.
     pub fn disconnect(&self, raft_id: RaftId) {
         self.inner.lock().nodes.remove(&raft_id);
     }

@@ -1,5 +1,5 @@
-//! Several cores over a network and disks that the test owns: nothing moves unless the test says
-//! so, and the same test is the same history each time.
+//! Several cores with a network and disks that the test controls. Nothing happens unless the test
+//! triggers it, so each run of a test is identical.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::{
     wire,
 };
 
-/// One member.
+/// A member of the test group: its core, disk and state machine.
 pub struct Member {
     pub core: Core,
     pub store: MemStore,
@@ -23,25 +23,26 @@ pub struct Member {
     /// Writes that the disk has not finished; empty unless `slow_disk`.
     pub writes: VecDeque<Persist>,
     pub slow_disk: bool,
-    /// Its snapshots go out as etcd's do: with the voters of their index.
+    /// Whether its snapshots are sent as etcd sends them: with the voters at the snapshot's index.
     pub old_voters: bool,
     pub answers: BTreeMap<u64, Answer>,
     pub ended: Option<StopReason>,
     pub config: Config,
 }
 
-/// The group. Members are known by their place: 0, 1, 2…
+/// A test group. Members are identified by their position in `members`, called their place.
 #[derive(Default)]
 pub struct Group {
     pub members: Vec<Member>,
     pub wire: VecDeque<(usize, Envelope)>,
     /// Pairs (from, to) between which messages are lost.
     pub cut: BTreeSet<(usize, usize)>,
-    /// Where members are that have moved: what goes to another address is lost.
+    /// The new addresses of members that have moved. Messages to any other address are lost.
     pub moved: BTreeMap<usize, String>,
-    /// Addresses that do not answer the dial-back.
+    /// Addresses that fail a joiner's health check.
     pub unhealthy: BTreeSet<String>,
-    /// Checks whether the leader is gone, by the member that asks. The test answers them.
+    /// Pending leader checks: the place of the checking member, and the leader. The test answers
+    /// them.
     pub leader_checks: Vec<(usize, RaftId)>,
     last_request: u64,
     last_ticket: u64,
@@ -52,12 +53,12 @@ pub fn addr(place: usize) -> String {
 }
 
 impl Group {
-    /// A group of this size, with the first member leading.
+    /// Creates a group of this size, with the first member leading.
     pub fn new(size: usize) -> Self {
         Group::with(size, |_| {})
     }
 
-    /// … with other settings.
+    /// Creates a group like `new`, and lets `tune` change each member's configuration.
     pub fn with(size: usize, tune: impl Fn(&mut Config)) -> Self {
         let mut group = Group::default();
         let mut config = Config::new(Timing::fast(), 7);
@@ -103,7 +104,7 @@ impl Group {
         self.members.iter().position(|member| member.core.own() == raft_id)
     }
 
-    /// The one member that may act as leader.
+    /// Returns the place of the acting leader with the highest term. Panics if there is none.
     pub fn leader(&self) -> usize {
         self.find_leader().expect("there is no leader")
     }
@@ -116,7 +117,7 @@ impl Group {
         (0..self.members.len()).filter(leads).max_by_key(highest)
     }
 
-    /// Loses every message from and to a member.
+    /// Drops every message from and to a member.
     pub fn isolate(&mut self, place: usize) {
         for other in 0..self.members.len() {
             self.cut.insert((place, other));
@@ -144,14 +145,14 @@ impl Group {
         }
     }
 
-    /// Proposes texts at a member, and lets everything settle. Gives the tickets.
+    /// Proposes texts at a member, and runs until the group is idle. Returns the tickets.
     pub fn propose(&mut self, place: usize, texts: &[&str]) -> Vec<Ticket> {
         let tickets = self.propose_only(place, texts);
         self.run();
         tickets
     }
 
-    /// Proposes without letting anything move.
+    /// Proposes texts at a member without running the group.
     pub fn propose_only(&mut self, place: usize, texts: &[&str]) -> Vec<Ticket> {
         let tickets: Vec<_> = texts.iter().map(|_| self.ticket()).collect();
         let datas = texts.iter().map(|text| Bytes::copy_from_slice(text.as_bytes()));
@@ -164,7 +165,7 @@ impl Group {
         Ticket(self.last_ticket)
     }
 
-    /// Makes a request; gives its name.
+    /// Makes a request, and returns its id.
     pub fn request(&mut self, place: usize, ask: impl FnOnce(&mut Core, RequestId)) -> u64 {
         self.last_request += 1;
         ask(&mut self.members[place].core, RequestId(self.last_request));
@@ -194,7 +195,7 @@ impl Group {
         }
     }
 
-    /// Ticks until it holds.
+    /// Ticks until `holds` returns true. Panics after 300 ticks.
     pub fn tick_until(&mut self, what: &str, mut holds: impl FnMut(&Group) -> bool) {
         for _ in 0..300 {
             if holds(self) {
@@ -222,13 +223,13 @@ impl Group {
         }
     }
 
-    /// Lets leaders tell what has committed; says whether any had to.
+    /// Makes leaders send their pending commit notifications. Returns whether there were any.
     fn notify_commits(&mut self) -> bool {
         let untold = self.members.iter_mut().filter(|member| member.core.commits_unsent());
         untold.map(|member| member.core.notify_commits()).count() > 0
     }
 
-    /// Does what one member's core says.
+    /// Executes one member's outputs until there are none. Returns whether there were any.
     pub fn pump(&mut self, place: usize) -> bool {
         let mut moved = false;
         loop {
@@ -247,7 +248,7 @@ impl Group {
         }
     }
 
-    /// Hands one message over, unless its way is cut.
+    /// Delivers one message, unless the link is cut or the receiver has moved or ended.
     pub fn deliver(&mut self, from: usize, envelope: Envelope) {
         let Some(to) = self.place(envelope.to.raft_id) else { return };
         let moved = self.moved.get(&to).is_some_and(|addr| *addr != envelope.to.addr);
@@ -269,13 +270,14 @@ impl Group {
         }
     }
 
-    /// The power goes: writes that were not finished are lost. The member comes back from its disk.
+    /// Restarts a member from its disk as after a power failure, so unfinished writes are lost.
+    /// Then runs the group.
     pub fn restart(&mut self, place: usize, start: Start) {
         self.restart_quietly(place, start);
         self.run();
     }
 
-    /// … without letting anything else move.
+    /// Restarts a member like `restart`, without running the group.
     pub fn restart_quietly(&mut self, place: usize, start: Start) {
         let (store, config) = {
             let member = &self.members[place];
@@ -284,7 +286,8 @@ impl Group {
         let gone = self.id(place);
         for (from, envelope) in std::mem::take(&mut self.wire) {
             if envelope.to.raft_id == gone {
-                // The transport notices. (What is no snapshot is not concerned by this report.)
+                // The transport would report a lost snapshot. The report has no effect for other
+                // messages.
                 self.members[from].core.report_snapshot(gone, false);
             } else if from != place {
                 self.wire.push_back((from, envelope));
@@ -347,7 +350,7 @@ impl Member {
         self.core.persisted(persist.number);
     }
 
-    /// The slow disk completes this many writes.
+    /// Completes up to `count` pending writes of a slow disk.
     pub fn finish_writes(&mut self, count: usize) {
         for _ in 0..count {
             let Some(persist) = self.writes.pop_front() else { return };
@@ -355,7 +358,7 @@ impl Member {
         }
     }
 
-    /// The slow disk finishes everything in one go, and says so once.
+    /// Completes all pending writes of a slow disk, and reports only the last one to the core.
     pub fn finish_all_writes(&mut self) {
         let writes = std::mem::take(&mut self.writes);
         let Some(last) = writes.back().map(|write| write.number) else { return };

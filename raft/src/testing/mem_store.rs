@@ -12,7 +12,7 @@ use crate::{
     SnapshotMeta, SnapshotStage, StageError, StagedSnapshot, StorageError,
 };
 
-/// See the module.
+/// A log store in memory, whose writes a test can delay or make fail.
 #[derive(Clone, Default)]
 pub struct MemStore {
     disk: Arc<Mutex<Disk>>,
@@ -28,31 +28,31 @@ struct Disk {
 }
 
 impl MemStore {
-    /// Everything written from now on fails.
+    /// Makes all further writes fail.
     pub fn fail(&self) {
         self.disk.lock().fail = true;
     }
 
-    /// The next snapshot is not staged before what this gives is dropped.
+    /// Blocks the staging of the next snapshot until the returned sender is dropped.
     pub fn hold_stage(&self) -> mpsc::Sender<()> {
         let (release, released) = mpsc::channel();
         self.disk.lock().held_stage = Some(released);
         release
     }
 
-    /// The next append blocks until what this gives is dropped.
+    /// Blocks the next append until the returned sender is dropped.
     pub fn hold_append(&self) -> mpsc::Sender<()> {
         let (release, released) = mpsc::channel();
         self.disk.lock().held_append = Some(released);
         release
     }
 
-    /// Whether a snapshot was staged and not saved.
+    /// Returns whether a snapshot was staged and not saved.
     pub fn has_staged(&self) -> bool {
         self.disk.lock().staged.is_some()
     }
 
-    /// What is on the disk.
+    /// Returns a copy of the stored state.
     pub fn recovered(&self) -> Option<Recovered> {
         self.disk.lock().recovered.clone()
     }

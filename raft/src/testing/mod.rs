@@ -1,5 +1,5 @@
-//! Fakes for this crate's tests, each in one place: a disk in memory, a state machine that
-//! remembers, and a group of cores over a network that the test owns.
+//! Fakes for this crate's tests: a log store in memory, a state machine that records its calls, and
+//! a group of cores on a network that the test controls.
 
 mod channels;
 mod group;

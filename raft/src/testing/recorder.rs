@@ -21,7 +21,7 @@ pub enum Seen {
     Restored(u64),
 }
 
-/// See the module.
+/// A state machine that records the applied entries and all other calls.
 #[derive(Clone, Default)]
 pub struct Recorder {
     inner: Arc<Mutex<Inner>>,
@@ -47,22 +47,22 @@ struct Image {
 }
 
 impl Recorder {
-    /// Every entry applied, in order.
+    /// Returns all applied entries, in order.
     pub fn entries(&self) -> Vec<String> {
         self.inner.lock().entries.clone()
     }
 
-    /// Everything else, in order.
+    /// Returns the recorded calls, in order.
     pub fn seen(&self) -> Vec<Seen> {
         self.inner.lock().seen.clone()
     }
 
-    /// Forgets what was seen so far, and gives it.
+    /// Returns the recorded calls, and clears them.
     pub fn take_seen(&self) -> Vec<Seen> {
         std::mem::take(&mut self.inner.lock().seen)
     }
 
-    /// Refuses every entry from now on.
+    /// Makes `apply` fail from now on.
     pub fn fail(&self) {
         self.inner.lock().fail = true;
     }

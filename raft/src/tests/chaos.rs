@@ -1,9 +1,8 @@
-//! A short random history per seed: members that lag, crash, hand over, join, are removed and cut
-//! off, with slow disks and a network that loses, repeats and reorders. At the end everything
-//! heals, and all members hold the same.
+//! Runs a short random history per seed. Members lag, crash, transfer leadership, join, are removed
+//! and are partitioned, with slow disks and a network that drops, duplicates and reorders messages.
+//! At the end all faults end, and all members must hold the same entries.
 //!
-//! The simulation proper has disks that tear and many more faults; this is the quick one, next to
-//! the code.
+//! This is the quick test. The full simulation also has torn writes and many more faults.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +14,7 @@ use crate::{
     testing::{Group, Seen},
 };
 
-/// Histories in an ordinary run; `SKEP_CHAOS_SEEDS` asks for more.
+/// Number of histories in an ordinary run; `SKEP_CHAOS_SEEDS` overrides it.
 const SEEDS: u64 = 40;
 const STEPS: usize = 2500;
 
@@ -78,6 +77,7 @@ impl History {
                 self.group.members[place].slow_disk = slow;
             }
         }
+
         self.group.pump(place);
         self.collect();
     }
@@ -102,7 +102,8 @@ impl History {
         }
     }
 
-    /// The power goes. The disk had finished some of the writes, in order.
+    /// Simulates a power failure, before which the disk completes some of the pending writes, in
+    /// order.
     fn crash(&mut self, place: usize) {
         self.collect();
         let finished = self.rng.random_range(0..4);
@@ -113,7 +114,8 @@ impl History {
         self.group.restart_quietly(place, Start::Restart);
     }
 
-    /// At most two members leave, so that three of five are always there to go on.
+    /// Requests the removal of a random member. At most two leave, so that three of five always
+    /// remain.
     fn remove(&mut self, place: usize) {
         let left = self.group.members.iter().filter(|member| member.ended.is_some()).count();
         let members = self.group.status(place).members.len();
@@ -144,11 +146,13 @@ impl History {
         self.group.run();
         self.group.tick_until("a leader", |group| group.find_leader().is_some());
         self.group.tick(60);
+
         let leader = self.group.leader();
         let barrier = self.group.ask(leader, |core, request| core.read(request));
         assert!(matches!(barrier, Answer::Read(Ok(_))), "{barrier:?}");
         self.group.tick(3);
         self.collect();
+
         let leader = self.group.leader();
         let expected = self.group.members[leader].recorder.entries();
         for text in &self.acknowledged {
@@ -156,6 +160,7 @@ impl History {
         }
         let distinct: BTreeSet<_> = expected.iter().collect();
         assert_eq!(distinct.len(), expected.len(), "an entry was applied twice");
+
         let members = self.group.status(leader).members;
         for place in 0..self.group.members.len() {
             let member = &self.group.members[place];
@@ -183,7 +188,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn after_any_short_history_all_members_hold_the_same() {
+fn after_any_short_history_all_members_hold_the_same_entries() {
     let seeds = std::env::var("SKEP_CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
     let first = std::env::var("SKEP_CHAOS_FIRST").ok().and_then(|seed| seed.parse().ok());
     let first: u64 = first.unwrap_or(0);

@@ -1,4 +1,4 @@
-//! A node whose time belongs to somebody else.
+//! Tests of a node with a custom clock.
 
 use std::{
     task::{Context, Poll},
@@ -12,12 +12,12 @@ use crate::{
     testing::{Channels, MemStore, Recorder},
 };
 
-/// Ticks when told to.
+/// A clock that ticks once for each message on its channel.
 struct Told(mpsc::UnboundedReceiver<()>);
 
 impl Clock for Told {
     fn poll_tick(&mut self, cx: &mut Context<'_>, _: Duration) -> Poll<()> {
-        // When nobody can tell it any more, time stands still.
+        // When the sender is dropped, time stands still.
         match self.0.poll_recv(cx) {
             Poll::Ready(Some(())) => Poll::Ready(()),
             _ => Poll::Pending,
@@ -31,7 +31,7 @@ async fn node(
     how: Start,
 ) -> (NodeHandle, mpsc::UnboundedSender<()>) {
     let (ticks, told) = mpsc::unbounded_channel();
-    // By the system's clock nothing would ever happen.
+    // With this tick length, nothing would happen if the node used the system's clock.
     let timing = Timing { tick: Duration::from_secs(3600), ..Timing::fast() };
     let config = Config::new(timing, seed);
     let (store, machine) = (MemStore::default(), Recorder::default());
@@ -41,7 +41,7 @@ async fn node(
     (node, ticks)
 }
 
-/// Gives each a tick, and what that sets off the time to get through.
+/// Sends a tick to each clock, and waits briefly for its effects.
 async fn tick(clocks: &[&mpsc::UnboundedSender<()>]) {
     for clock in clocks {
         clock.send(()).unwrap();
@@ -57,13 +57,14 @@ async fn a_node_campaigns_after_the_ticks_that_it_was_given() {
     let (founder, founder_ticks) = node(&channels, 1, how).await;
     let mut status = founder.watch_status();
     status.wait_for(|status| status.leads()).await.unwrap();
+
     let mut others = Vec::new();
     for place in 1..3 {
         let (node_id, addr) = (format!("node{place}"), format!("host{place}:1"));
         let joined = founder.join(node_id.clone(), addr.clone()).await.unwrap();
         let own = Member { raft_id: joined.raft_id, node_id, addr };
         others.push(node(&channels, place, Start::Join { own, members: joined.members }).await);
-        // What the leader sent before the new one was there is sent again at a tick of its own.
+        // The leader resends at its next tick what it sent before the new member was connected.
         while others.last().unwrap().0.status().members.len() as u64 <= place {
             tick(&[&founder_ticks]).await;
         }
@@ -71,9 +72,8 @@ async fn a_node_campaigns_after_the_ticks_that_it_was_given() {
     founder.stop(false).await;
     channels.disconnect(founder.own());
 
-    // For as long as nobody gives it time, a follower waits. How many ticks it takes is its own
-    // choice; it is no more than two election timeouts, or as many again when both have chosen the
-    // same.
+    // Without ticks, a follower does not campaign. The number of ticks that it needs is random: at
+    // most two election timeouts, or as many again if both followers draw the same.
     let [(first, first_ticks), (second, second_ticks)] = &others[..] else {
         panic!("two are left")
     };

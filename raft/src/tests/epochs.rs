@@ -1,4 +1,4 @@
-//! Epochs: what commits of an epoch is a prefix of what was proposed under it.
+//! Tests that the committed entries of an epoch are a prefix of its proposals.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ fn clear(group: &Group) {
 }
 
 #[test]
-fn a_refused_proposal_takes_everything_after_it_along() {
+fn all_proposals_after_a_refused_one_are_refused() {
     let mut group = Group::new(3);
     clear(&group);
     let before = group.members[0].core.epoch().unwrap();
@@ -35,7 +35,7 @@ fn a_refused_proposal_takes_everything_after_it_along() {
             Seen::Refused(Ticket(2), too_large),
             Seen::Refused(Ticket(3), Refusal::StaleEpoch),
             Seen::Committed(Ticket(1)),
-            // Only now: nothing of the old epoch is under way any more.
+            // The next epoch opens only when no proposal of the old one is in flight.
             Seen::Leading(after),
         ]
     );
@@ -43,7 +43,7 @@ fn a_refused_proposal_takes_everything_after_it_along() {
 }
 
 #[test]
-fn what_is_uncommitted_is_bounded() {
+fn uncommitted_bytes_are_bounded() {
     let mut group = Group::with(3, |config| config.uncommitted_bytes_max = 100_000);
     clear(&group);
     group.isolate(0);
@@ -63,7 +63,7 @@ fn what_is_uncommitted_is_bounded() {
 }
 
 #[test]
-fn a_follower_refuses() {
+fn a_follower_refuses_proposals() {
     let mut group = Group::new(3);
     clear(&group);
     let tickets = group.propose(1, &["a", "b"]);
@@ -76,7 +76,7 @@ fn a_follower_refuses() {
 }
 
 #[test]
-fn what_was_under_way_when_leadership_was_lost_has_an_unknown_outcome() {
+fn proposals_in_flight_when_leadership_is_lost_have_an_unknown_outcome() {
     let mut group = Group::new(3);
     // The followers get the entry, but the leader does not hear of it.
     group.cut.extend([(1, 0), (2, 0)]);
@@ -107,7 +107,7 @@ fn a_new_leader_acts_only_once_it_is_caught_up() {
 }
 
 #[test]
-fn closing_refuses_and_opens_no_epoch_any_more() {
+fn a_closed_core_refuses_proposals_and_opens_no_epoch() {
     let mut group = Group::new(1);
     clear(&group);
     group.members[0].core.close();

@@ -1,5 +1,5 @@
-//! Members that are far apart: whatever a group does, it does with any round trip below the
-//! election timeout.
+//! Tests of distant members: every operation must work with any round trip below the election
+//! timeout.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,12 +14,12 @@ const ROUND_TRIPS_MS: [u64; 12] = [1, 20, 100, 150, 199, 200, 201, 300, 450, 600
 
 const TICK_MS: u64 = 100;
 
-/// A group whose messages take their time.
+/// A group whose messages have a fixed latency.
 struct Far {
     group: Group,
     way_ms: u64,
     now_ms: u64,
-    /// By the time at which they arrive.
+    /// Messages in flight, ordered by arrival time.
     under_way: VecDeque<(u64, usize, Envelope)>,
 }
 
@@ -29,7 +29,7 @@ impl Far {
         Far { group: Group::new(3), way_ms, now_ms: 0, under_way: VecDeque::new() }
     }
 
-    /// One millisecond passes.
+    /// Advances the time by one millisecond.
     fn pass(&mut self) {
         self.now_ms += 1;
         if self.now_ms.is_multiple_of(TICK_MS) {
@@ -78,8 +78,8 @@ fn reads_are_answered_within_two_round_trips_on_every_member() {
     for round_trip_ms in ROUND_TRIPS_MS {
         let mut far = Far::new(round_trip_ms);
         let mut asked = BTreeMap::new();
-        // A follower's question waits for the next one to be due, goes to the leader, and from
-        // there to a majority.
+        // A follower's read waits for the next query, which goes to the leader, and from there to a
+        // majority.
         let longest_ms = 2 * round_trip_ms + 3 * TICK_MS;
         for now_ms in 0..5_000 {
             if now_ms % 70 == 0 {

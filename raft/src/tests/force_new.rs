@@ -1,4 +1,4 @@
-//! Starting anew alone, when the quorum is lost for good.
+//! Tests of recovering as the only member after a permanent loss of quorum.
 
 use crate::{Start, testing::Group};
 
@@ -9,7 +9,7 @@ fn anew(group: &mut Group, place: usize) {
 }
 
 #[test]
-fn the_others_are_removed_for_ever_and_the_one_left_leads() {
+fn the_others_are_removed_for_good_and_the_survivor_leads() {
     let mut group = Group::new(3);
     group.propose(0, &["a"]);
     group.tick(2);
@@ -27,7 +27,8 @@ fn the_others_are_removed_for_ever_and_the_one_left_leads() {
     assert_eq!(group.members[1].recorder.entries(), ["a", "b"]);
 }
 
-/// Its disk does not say whether they are committed, so they may have been acknowledged.
+/// The disk does not show whether the last entries are committed, so they may have been
+/// acknowledged.
 #[test]
 fn the_last_entries_of_the_log_stay() {
     let mut group = Group::new(3);
@@ -42,7 +43,7 @@ fn the_last_entries_of_the_log_stay() {
 }
 
 #[test]
-fn from_a_snapshot() {
+fn recovery_works_from_a_snapshot() {
     let mut group = Group::with(3, |config| {
         config.snapshot_entries = 5;
         config.keep_entries = 0;
@@ -58,7 +59,7 @@ fn from_a_snapshot() {
 }
 
 #[test]
-fn a_group_of_one_may_do_it_too() {
+fn recovery_works_in_a_group_of_one() {
     let mut group = Group::new(1);
     group.propose(0, &["a"]);
     group.tick(1);
@@ -67,7 +68,7 @@ fn a_group_of_one_may_do_it_too() {
     assert_eq!(group.members[0].recorder.entries(), ["a"]);
 }
 
-/// Its group may have lost what it still holds.
+/// A removed member may hold data that its group has lost.
 #[test]
 fn a_member_that_was_removed_goes_on_under_another_id() {
     let mut group = Group::new(3);

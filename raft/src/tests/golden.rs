@@ -1,5 +1,5 @@
-//! Conf changes as a stock Docker Engine 20.10.24 wrote them: what they mean, and the same bytes
-//! again.
+//! Tests with conf changes recorded from a stock Docker Engine 20.10.24: they must decode
+//! correctly, and encode to the same bytes.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -35,7 +35,7 @@ fn the_three_managers_are_read_and_written_again_byte_for_byte() {
 }
 
 #[test]
-fn they_pass_through_the_librarys_dialect_unchanged() {
+fn conf_changes_survive_conversion_to_the_librarys_types() {
     for (index, term, data) in recorded() {
         let entry = raftpb::Entry {
             r#type: Some(raftpb::EntryType::EntryConfChange as i32),
@@ -62,7 +62,7 @@ fn they_pass_through_the_librarys_dialect_unchanged() {
 }
 
 #[test]
-fn an_address_change_never_reaches_the_library_as_what_it_would_take_it_for() {
+fn an_address_change_does_not_reach_the_library_as_a_new_learner() {
     let member =
         Member { raft_id: RaftId(3), node_id: "n".to_owned(), addr: "10.0.0.3:2377".to_owned() };
     let update = ConfChange::Update(member);

@@ -2,7 +2,7 @@
 
 use crate::{Role, testing::Group};
 
-/// A group of this size whose members follow the first one.
+/// Creates a group of this size whose members follow the first one.
 fn group(size: usize) -> Group {
     let mut group = Group::new(size);
     group.propose(0, &["before"]);
@@ -10,7 +10,7 @@ fn group(size: usize) -> Group {
     group
 }
 
-/// Members that still follow a leader.
+/// Counts the members that still know a leader.
 fn followers(group: &Group) -> usize {
     let all = 0..group.members.len();
     all.filter(|place| group.status(*place).leader.is_some()).count()
@@ -31,7 +31,7 @@ fn a_killed_leader_is_replaced_without_a_tick() {
 }
 
 #[test]
-fn whoever_notices_first_gets_the_votes_of_those_who_notice_later() {
+fn the_first_follower_to_notice_wins_when_the_other_notices() {
     for first in [0, 1] {
         let mut group = group(3);
         group.kill(0);
@@ -40,7 +40,7 @@ fn whoever_notices_first_gets_the_votes_of_those_who_notice_later() {
         let (place, leader) = checks.remove(first);
         group.members[place].core.leader_checked(leader, true);
         group.run();
-        // It may leave the first campaign to the other one.
+        // This member may wait two ticks, to let the other one campaign first.
         group.tick(2);
         assert_eq!(group.status(place).role, Role::PreCandidate);
         let (other, _) = checks[0];
@@ -66,7 +66,7 @@ fn the_member_with_the_longer_log_takes_over_at_once() {
 }
 
 #[test]
-fn larger_groups_elect_one_within_a_few_ticks() {
+fn larger_groups_elect_a_leader_within_a_few_ticks() {
     for size in [4, 5, 7] {
         let mut group = group(size);
         let term = group.status(0).term;
@@ -96,7 +96,7 @@ fn a_closed_connection_to_a_leader_that_is_there_changes_nothing() {
 }
 
 #[test]
-fn those_who_hear_from_the_leader_do_not_elect_another() {
+fn followers_that_hear_from_the_leader_do_not_elect_another() {
     let mut group = group(3);
     let term = group.status(0).term;
     let leader = group.id(0);
@@ -141,7 +141,7 @@ fn a_leader_that_was_heard_during_its_check_stays() {
 }
 
 #[test]
-fn a_member_that_was_late_itself_checks_nobody() {
+fn a_member_with_late_ticks_does_not_check_the_leader() {
     let mut group = group(3);
     group.isolate(0);
     for _ in 0..4 {

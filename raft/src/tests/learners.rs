@@ -25,7 +25,7 @@ fn join(group: &mut Group, learns: bool) -> Joined {
     joined
 }
 
-/// The joiner's process starts.
+/// Starts the joiner's core, and returns its place.
 fn start(group: &mut Group, joined: Joined) -> usize {
     let own = Member { raft_id: joined.raft_id, node_id: "new".into(), addr: ADDR.into() };
     let start = Start::Join { own, members: joined.members };
@@ -34,7 +34,7 @@ fn start(group: &mut Group, joined: Joined) -> usize {
     group.members.len() - 1
 }
 
-/// The receivers do not act on the messages yet.
+/// Delivers all pending messages, without executing the receivers' outputs.
 fn deliver_all(group: &mut Group) {
     while let Some((from, envelope)) = group.wire.pop_front() {
         group.deliver(from, envelope);
@@ -46,7 +46,7 @@ fn is_learner(group: &Group, raft_id: RaftId) -> bool {
 }
 
 #[test]
-fn a_joiner_that_never_comes_costs_a_group_of_one_or_two_nothing() {
+fn a_learner_that_never_starts_does_not_block_a_group_of_one_or_two() {
     for size in [1, 2] {
         let mut group = Group::new(size);
         let joined = join(&mut group, true);
@@ -58,7 +58,8 @@ fn a_joiner_that_never_comes_costs_a_group_of_one_or_two_nothing() {
         assert!(is_learner(&group, joined.raft_id));
         assert_eq!(group.status(0).tolerated_failures(), Some(0));
 
-        // Its next attempt gets the same id, and everybody sees it vote within a few heartbeats.
+        // The joiner's next attempt gets the same id, and all members see it as a voter within a
+        // few heartbeats.
         let again = join(&mut group, true);
         assert_eq!(again.raft_id, joined.raft_id);
         let place = start(&mut group, again);
@@ -84,8 +85,8 @@ fn a_learner_that_falls_behind_gets_no_vote() {
     let mut group = Group::new(1);
     let joined = join(&mut group, true);
     let place = start(&mut group, joined.clone());
-    // Every write on its disk takes longer than an election timeout, and there is always one more
-    // to make.
+    // Every write on the learner's disk takes longer than an election timeout, and there is always
+    // another one pending.
     group.members[place].slow_disk = true;
     for round in 0..20 {
         group.propose(0, &[&format!("{round}")]);
@@ -140,7 +141,7 @@ fn a_learner_survives_restarts_and_a_snapshot() {
     assert_eq!(group.find_leader(), None, "now it counts");
 }
 
-/// As when an older program starts with the new member's state, which must vote at once.
+/// This happens when an older version starts with the new member's state; it must vote at once.
 #[test]
 fn a_learner_that_joins_as_a_voter_becomes_one() {
     let mut group = Group::new(1);
@@ -150,7 +151,7 @@ fn a_learner_that_joins_as_a_voter_becomes_one() {
     assert!(group.status(0).members.is_voter(joined.raft_id));
 }
 
-/// "Quorum lost": the only member that is left had no vote yet.
+/// The quorum is lost, and the only surviving member had no vote yet.
 #[test]
 fn a_learner_can_go_on_alone() {
     let member =
@@ -208,7 +209,8 @@ fn a_learner_gets_no_vote_while_it_or_the_quorum_is_unreachable() {
             group.status(place).last_index == last
         });
         assert!(has_log);
-        // The leader gets the learner's confirmation, and the reports before its next decision.
+        // The leader receives the learner's acknowledgement and the unreachability reports before
+        // its next decision.
         group.members[place].finish_all_writes();
         group.pump(place);
         deliver_all(&mut group);
@@ -243,7 +245,7 @@ fn a_learner_that_repeats_its_join_gets_no_vote_by_that() {
 }
 
 #[test]
-fn a_learner_that_has_got_its_vote_is_not_removed_when_its_time_is_over() {
+fn a_promoted_learner_is_not_removed_at_the_catch_up_deadline() {
     let mut group = Group::new(1);
     let joined = join(&mut group, true);
     start(&mut group, joined.clone());

@@ -1,4 +1,4 @@
-//! No message of a peer, however malformed, may end the process or change what it must not.
+//! Tests that no message from a peer, however malformed, crashes the process or corrupts its state.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -47,7 +47,7 @@ fn voters(voters: &[u64]) -> ConfState {
 }
 
 #[test]
-fn what_no_healthy_peer_sends_is_refused_at_the_door() {
+fn malformed_messages_fail_validation() {
     let conf_change = |data: &'static [u8]| Entry {
         r#type: Some(EntryType::EntryConfChange as i32),
         data: Some(Bytes::from_static(data)),
@@ -59,6 +59,7 @@ fn what_no_healthy_peer_sends_is_refused_at_the_door() {
     let huge = Bytes::from(vec![0; 17 * 1024 * 1024]);
     let large_entry = Entry { data: Some(huge.clone()), ..entry(8, 5) };
     let read = |entries| Message { entries, ..message(MessageType::MsgReadIndex) };
+
     let table = [
         ("an unknown type", Message { r#type: Some(77), ..message(MessageType::MsgApp) }),
         ("a local type", message(MessageType::MsgHup)),
@@ -120,13 +121,14 @@ fn what_no_healthy_peer_sends_is_refused_at_the_door() {
         ("a read without a name", read(vec![])),
         ("a read with an empty name", read(vec![entry(0, 0)])),
     ];
+
     for (what, message) in table {
         assert!(message_check::check(message, RaftId(1)).is_err(), "{what}");
     }
 }
 
 #[test]
-fn what_is_of_no_concern_here_is_dropped() {
+fn forwarded_proposals_and_messages_for_others_are_dropped() {
     let elsewhere = Message { to: Some(3), ..message(MessageType::MsgHeartbeat) };
     let forwarded = Message { entries: vec![entry(0, 0)], ..message(MessageType::MsgProp) };
     for message in [elsewhere, forwarded] {
@@ -134,7 +136,8 @@ fn what_is_of_no_concern_here_is_dropped() {
     }
 }
 
-/// A message from one member of a group to another, as if on the wire.
+/// Delivers a message from one member to another, and runs the group. Returns whether the message
+/// passed validation.
 fn inject(group: &mut Group, from: usize, to: usize, message: Message) -> bool {
     let (from, to_id) = (group.id(from), group.id(to));
     let message = Message { from: Some(from.0), to: Some(to_id.0), ..message };
@@ -150,7 +153,7 @@ fn inject(group: &mut Group, from: usize, to: usize, message: Message) -> bool {
 }
 
 #[test]
-fn what_contradicts_the_log_is_refused_by_the_core() {
+fn messages_that_contradict_the_log_are_refused_by_the_core() {
     let mut group = Group::new(3);
     group.propose(0, &["a", "b"]);
     group.tick(2);
@@ -183,6 +186,7 @@ fn any_message() -> impl Strategy<Value = Message> {
         let entry = |(index, term, kind)| Entry { r#type: Some(kind), ..entry(index, term) };
         entries.into_iter().map(entry).collect::<Vec<_>>()
     });
+
     let numbers = (number(), number(), number(), number(), number());
     (0..24i32, numbers, entries, any::<bool>(), any::<bool>()).prop_map(
         |(kind, (term, log_term, index, commit, hint), entries, reject, contiguous)| {
@@ -214,8 +218,8 @@ fn any_message() -> impl Strategy<Value = Message> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..Default::default() })]
 
-    /// A hostile member can say what it likes: the process lives. (Whether the group lives is
-    /// another matter: raft does not withstand traitors.)
+    /// No message from a hostile member may crash the process. The group may still break, because
+    /// raft does not tolerate Byzantine faults.
     #[test]
     fn any_messages_at_all_do_not_panic(
         messages in proptest::collection::vec((0..3usize, 0..3usize, any_message()), 1..12),

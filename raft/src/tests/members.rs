@@ -1,4 +1,4 @@
-//! Joining, leaving, moving, being removed.
+//! Tests of joins, removals and address changes.
 
 use crate::{
     Joined, Member, MembershipError, ProbeError, RaftId, Start, StopReason,
@@ -58,7 +58,7 @@ fn the_same_node_gets_its_id_again_and_may_move() {
 }
 
 #[test]
-fn who_cannot_be_reached_is_not_admitted_and_leaves_nothing_behind() {
+fn an_unreachable_joiner_is_refused_without_a_log_entry() {
     let mut group = Group::new(1);
     group.unhealthy.insert("nowhere:1".to_owned());
     let last = group.status(0).last_index;
@@ -83,7 +83,7 @@ fn a_join_that_may_lose_the_quorum_is_refused_before_anything_changes() {
     assert_eq!(group.status(0).last_index, last, "nothing was proposed");
     let text = error.to_string();
     assert!(text.contains("2 of its 4 managers") && text.contains("3 are needed"), "{text}");
-    // With one of them back the three are a quorum of four.
+    // With one follower back, three of four members are reachable, which is a quorum.
     group.heal();
     group.isolate(2);
     group.tick(2);
@@ -107,12 +107,12 @@ fn changes_wait_for_their_turn() {
         })
         .collect();
     group.run();
-    // The first is admitted; the second has to wait for the first new member to be there.
+    // The first is admitted. The second join cannot commit until the first new member runs.
     let first = group.members[0].answers.remove(&requests[0]).unwrap();
     assert!(matches!(first, Answer::Join(Ok(_))), "{first:?}");
     assert!(!group.members[0].answers.contains_key(&requests[1]));
     assert_eq!(group.status(0).members.len(), 2);
-    // It never comes, so the group of two has lost its quorum, and with it its leader.
+    // The new member never starts, so the group of two loses its quorum, and then its leader.
     group.tick(200);
     for request in &requests[1..] {
         let answer = group.members[0].answers.remove(request).unwrap();
@@ -164,10 +164,10 @@ fn a_removal_that_may_lose_the_quorum_is_refused_with_the_numbers() {
     assert!(error.to_string().starts_with(
         "raft: member cannot be removed, because removing it may result in loss of quorum"
     ));
-    // The one that cannot be reached may go.
+    // The unreachable member can be removed.
     let id = group.id(2);
     remove(&mut group, 0, id).unwrap();
-    // The last one never can.
+    // The last member can never be removed.
     let id = group.id(1);
     remove(&mut group, 0, id).unwrap();
     let own = group.id(0);
@@ -198,7 +198,8 @@ fn a_removed_member_that_restarts_knows_that_it_was_removed() {
     assert!(events.iter().any(removed), "it knows without asking anybody");
 }
 
-/// The others know where it is only from itself: there is no leader whom it could tell.
+/// The others can learn the new address only from the moved member itself, because there is no
+/// leader to log it.
 #[test]
 fn a_member_that_has_moved_can_still_be_elected_and_elect_others() {
     let mut group = Group::new(3);
@@ -217,13 +218,13 @@ fn a_member_that_has_moved_can_still_be_elected_and_elect_others() {
     group.propose(leader, &["after"]);
     group.tick(2);
     assert_eq!(group.members[2].recorder.entries(), ["before", "after"]);
-    // Then it can tell the group for good.
+    // With a leader, the member can record its address in the membership.
     join(&mut group, leader, "node2", &addr).unwrap();
     let id = group.id(2);
     assert_eq!(group.status(1).members.get(id).unwrap().addr, addr);
 }
 
-/// Nobody whom it knows can tell it where the leader is.
+/// No peer that the member knows can tell it the leader's address.
 #[test]
 fn a_member_catches_up_after_all_others_were_replaced_in_its_absence() {
     let mut group = Group::new(3);
@@ -243,10 +244,10 @@ fn a_member_catches_up_after_all_others_were_replaced_in_its_absence() {
     group.tick_until("it catches up", |group| group.members[2].recorder.entries() == ["after"]);
 }
 
-/// A restart forgets what was known to be committed, and with it where a member had moved to; the
-/// log still says it.
+/// After a restart, a member may not know that an address change was committed, so its membership
+/// lacks the new address. Its log still has it.
 #[test]
-fn members_find_each_other_by_an_address_that_only_the_log_says() {
+fn members_find_each_other_by_an_address_that_is_only_in_the_log() {
     let mut group = Group::new(3);
     let id = group.id(1);
     // The leader admits a member at its new address and is gone before anybody else hears that this
@@ -261,7 +262,7 @@ fn members_find_each_other_by_an_address_that_only_the_log_says() {
     group.wire.clear();
     group.isolate(0);
     assert_ne!(group.status(2).members.get(id).unwrap().addr, "10.9.9.9:1");
-    // Both others come back elsewhere, so that neither is where the other's membership has it.
+    // Both followers restart at new addresses, which the other's membership does not have.
     for (place, addr) in [(1, "10.9.9.9:1"), (2, "10.9.9.9:2")] {
         group.moved.insert(place, addr.to_owned());
         group.members[place].config.addr = Some(addr.to_owned());
@@ -274,8 +275,8 @@ fn members_find_each_other_by_an_address_that_only_the_log_says() {
     });
 }
 
-/// It has no log, so it counts itself among no voters and cannot campaign; and nobody sends it
-/// anything.
+/// The joiner has no log, so it does not count itself as a voter and cannot campaign. Nobody sends
+/// it anything either.
 #[test]
 fn a_joiner_that_was_removed_before_it_had_the_log_learns_of_it() {
     let mut group = Group::new(3);

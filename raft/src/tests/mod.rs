@@ -1,4 +1,4 @@
-//! What the core promises, as scripts over several members; and whole nodes.
+//! Tests of the core, as scenarios with several members, and tests of whole nodes.
 
 mod chaos;
 mod clock;

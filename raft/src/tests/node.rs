@@ -39,7 +39,7 @@ async fn found(channels: &Channels) -> Node {
     node
 }
 
-/// Three nodes, the first one leading.
+/// Starts three nodes, with the first one leading.
 async fn group(channels: &Channels) -> Vec<Node> {
     let mut nodes = vec![found(channels).await];
     for place in 1..3 {
@@ -90,7 +90,7 @@ async fn three_nodes_form_a_group_and_replicate() {
 }
 
 #[tokio::test]
-async fn what_a_stale_epoch_or_a_large_entry_builds_on_is_refused_at_once() {
+async fn an_oversized_proposal_and_later_ones_of_its_epoch_are_refused_at_once() {
     let node = found(&Channels::default()).await;
     let epoch = node.handle.status().epoch.unwrap();
     let large = Bytes::from(vec![0; crate::PROPOSAL_BYTES_MAX + 1]);
@@ -105,10 +105,10 @@ async fn what_a_stale_epoch_or_a_large_entry_builds_on_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_queue_that_is_full_refuses_and_what_was_taken_is_a_prefix() {
+async fn a_full_queue_refuses_proposals_and_the_accepted_prefix_commits() {
     let node = found(&Channels::default()).await;
     let epoch = node.handle.status().epoch.unwrap();
-    // The task has no chance to run in between: one thread, and nothing here waits.
+    // The node's task cannot run in between: the runtime has one thread, and nothing here awaits.
     let propose = |ticket| node.handle.propose(epoch, Ticket(ticket), Bytes::from_static(b"x"));
     let taken = (1..).take_while(|ticket| propose(*ticket).is_ok()).count();
     assert_eq!(propose(0), Err(Refusal::StaleEpoch), "everything after the first refusal");
@@ -116,8 +116,8 @@ async fn a_queue_that_is_full_refuses_and_what_was_taken_is_a_prefix() {
     assert_eq!(node.recorder.entries().len(), taken);
 }
 
-/// A node in virtual time whose first proposal is not on the disk until the release, and whose
-/// second and third ones wait.
+/// Starts a node in virtual time with three proposals. The write of the first blocks until the
+/// returned sender is dropped, and the other two wait for it. Also returns the index of the first.
 async fn with_waiting_proposals() -> (Node, std::sync::mpsc::Sender<()>, u64) {
     let node = found(&Channels::default()).await;
     node.propose(1, "start").unwrap();
@@ -153,7 +153,7 @@ async fn proposals_wait_only_a_short_time_for_a_slow_commit() {
 }
 
 #[tokio::test]
-async fn barriers_work_everywhere() {
+async fn read_barriers_work_on_every_member() {
     let nodes = group(&Channels::default()).await;
     nodes[0].propose(1, "a").unwrap();
     nodes[0].applied("a").await;
@@ -172,8 +172,8 @@ async fn leadership_moves_on_request_and_before_a_stop() {
     nodes[1].propose(1, "before the stop").unwrap();
     let term = nodes[1].handle.status().term;
     assert!(matches!(nodes[1].handle.stop(true).await, StopReason::Asked));
-    // The write was taken, so it was let commit; and the next leader did not have to wait for a
-    // silence.
+    // The proposal was accepted, so it was allowed to commit. The next leader did not have to wait
+    // for an election timeout.
     assert!(nodes[1].recorder.seen().contains(&Seen::Committed(Ticket(1))));
     let status = nodes[0].until(|status| status.leader.is_some_and(|it| it != to)).await;
     assert_eq!(status.term, term + 1);
@@ -195,14 +195,14 @@ async fn a_removed_node_ends_and_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_peers_word_that_it_was_removed_ends_a_node() {
+async fn a_node_stops_when_a_peer_reports_its_removal() {
     let node = found(&Channels::default()).await;
     node.handle.report_removed();
     assert!(matches!(node.handle.stopped().await, StopReason::Removed));
 }
 
 #[tokio::test]
-async fn who_does_not_answer_the_dial_back_is_not_admitted() {
+async fn a_joiner_that_fails_the_health_check_is_not_admitted() {
     let node = found(&Channels::default()).await;
     let outcome = node.handle.join("node1".into(), "unhealthy:1".into()).await;
     assert!(matches!(outcome, Err(MembershipError::Unhealthy { .. })), "{outcome:?}");
@@ -248,7 +248,7 @@ async fn a_node_that_was_stopped_comes_back_with_everything() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_log_says_so() {
+async fn restarting_without_a_log_is_an_error() {
     let channels = Channels::default();
     let (store, machine) = (MemStore::default(), Recorder::default());
     let outcome = start(config(1), Start::Restart, store, machine, channels.wire()).await;
@@ -256,14 +256,14 @@ async fn a_node_without_a_log_says_so() {
 }
 
 #[tokio::test]
-async fn a_follower_that_was_away_is_brought_up_by_snapshot_through_the_log_writer() {
+async fn a_follower_that_was_down_catches_up_by_a_snapshot_from_the_log_writer() {
     let channels = Channels::default();
     let mut nodes = group(&channels).await;
     let away = nodes.pop().unwrap();
     let own = away.handle.own();
     away.handle.stop(false).await;
     channels.disconnect(own);
-    // Its silence has to be noticed, or the log would be kept for it.
+    // The leader must notice that the follower is unreachable, or it would keep the log for it.
     nodes[0].until(|status| !status.reachable(own)).await;
     for ticket in 0..80 {
         nodes[0].propose(ticket, &format!("entry {ticket}")).unwrap();
@@ -278,7 +278,7 @@ async fn a_follower_that_was_away_is_brought_up_by_snapshot_through_the_log_writ
 }
 
 #[tokio::test]
-async fn the_size_of_a_snapshot_is_told_with_the_snapshot() {
+async fn the_status_shows_a_snapshots_size_as_soon_as_it_is_saved() {
     let channels = Channels::default();
     let node = found(&channels).await;
     // Enough for one snapshot; nothing is written after it that could carry the size along.
@@ -298,7 +298,7 @@ async fn a_node_has_not_stopped_while_its_snapshot_is_written() {
     node.propose(1, "entry").unwrap();
     node.applied("entry").await;
     node.handle.take_snapshot().await;
-    // It is taken in before the node is asked to stop.
+    // The barrier ensures that the snapshot request is handled before the stop.
     node.handle.read_barrier().await.unwrap();
     let handle = node.handle.clone();
     let stopping = tokio::spawn(async move { handle.stop(false).await });

@@ -1,4 +1,4 @@
-//! What may go out before what is durable, and many writes on their way at once.
+//! Tests of which messages must wait for a durable write, and of many writes in flight.
 
 use crate::testing::Group;
 
@@ -65,7 +65,7 @@ fn many_writes_may_be_under_way_and_be_reported_together_or_late() {
     assert!(group.members[0].writes.len() >= 10);
     let first = group.members[1].writes[0].number;
     group.members[1].finish_all_writes();
-    // A report of something older than what was reported already changes nothing.
+    // Reporting an older write after a newer one changes nothing.
     group.members[1].core.persisted(first);
     group.run();
     assert!(group.members[0].recorder.entries().is_empty());
@@ -122,7 +122,7 @@ fn a_divergent_tail_is_replaced_while_its_writes_are_still_under_way() {
 }
 
 #[test]
-fn one_history_per_seed() {
+fn the_same_seed_gives_the_same_history() {
     let history = || {
         let mut group = Group::new(3);
         group.isolate(0);

@@ -4,7 +4,7 @@ use skep_proto::raftpb::MessageType;
 
 use crate::{MembershipError, Role, core::Answer, testing::Group};
 
-/// A group of three that has been idle for a minute, and has just had a heartbeat.
+/// Creates a group of three that has been idle for a minute, and has just had a heartbeat.
 fn quiet_group() -> Group {
     let mut group = Group::new(3);
     group.propose(0, &["before"]);
@@ -13,7 +13,8 @@ fn quiet_group() -> Group {
     group
 }
 
-/// Counts the heartbeats to one follower. `edit` sees the field that pauses use, in each answer.
+/// Runs the group, and counts the heartbeats to member 1. `edit` may change `reject_hint`, the
+/// field that pauses use, in each response of member 2.
 fn heartbeats(group: &mut Group, ticks: usize, edit: impl Fn(&mut Option<u64>)) -> usize {
     let mut count = 0;
     for _ in 0..ticks {

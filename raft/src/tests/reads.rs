@@ -19,7 +19,7 @@ fn a_leader_that_was_replaced_answers_no_reads() {
     let mut group = Group::new(3);
     group.propose(0, &["old"]);
     group.isolate(0);
-    // Before it notices: it is still leader in its own eyes.
+    // The leader has not noticed the partition yet, and still considers itself the leader.
     let stale = group.request(0, |core, request| core.read(request));
     group.run();
     assert!(!group.members[0].answers.contains_key(&stale), "it needs a quorum's word");

@@ -1,4 +1,4 @@
-//! What a restart finds.
+//! Tests of the state that a member has after a restart.
 
 use crate::{Role, Start, testing::Group};
 
@@ -21,7 +21,7 @@ fn a_single_member_comes_back_with_everything_it_acknowledged() {
 }
 
 #[test]
-fn everybody_restarts_and_everything_is_there() {
+fn all_entries_and_members_survive_a_restart_of_the_whole_group() {
     let mut group = Group::with(3, small);
     for n in 0..37 {
         group.propose(0, &[&format!("entry {n}")]);
@@ -125,8 +125,8 @@ fn a_member_whose_log_was_put_back_from_an_older_copy_stops() {
         group.tick(2);
         group.members[2].store.edit(|disk| *disk = copy);
         group.restart(2, Start::Restart);
-        // The leader writes on, and must not make up for what is missing as if nothing had
-        // happened.
+        // The leader continues to write. It must not silently resend the entries that the member
+        // has lost.
         group.propose(0, &["d"]);
         group.tick(5);
         let ended = group.members[2].ended.as_ref().expect("it must not go on");

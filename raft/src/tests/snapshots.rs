@@ -14,7 +14,7 @@ fn write(group: &mut Group, from: usize, count: usize) {
     }
 }
 
-/// Nothing is kept in the log for a member that has been silent for a while.
+/// Isolates a member for so long that the leader no longer keeps log entries for it.
 fn away(group: &mut Group, place: usize) {
     group.isolate(place);
     group.tick(25);
@@ -88,7 +88,7 @@ fn a_member_that_was_away_for_long_catches_up_by_snapshot() {
 }
 
 #[test]
-fn a_joiner_that_the_snapshot_does_not_know_is_brought_up_by_it_all_the_same() {
+fn a_joiner_catches_up_by_a_snapshot_that_does_not_list_it() {
     let mut group = Group::with(1, small);
     write(&mut group, 0, 29);
     assert!(group.status(0).snapshot_index > 0);
@@ -104,7 +104,7 @@ fn a_joiner_that_the_snapshot_does_not_know_is_brought_up_by_it_all_the_same() {
 }
 
 #[test]
-fn nothing_happens_between_a_snapshots_arrival_and_its_being_durable() {
+fn a_received_snapshot_counts_as_applied_only_once_it_is_durable() {
     let mut group = Group::with(3, small);
     away(&mut group, 2);
     write(&mut group, 0, 50);
@@ -121,7 +121,7 @@ fn nothing_happens_between_a_snapshots_arrival_and_its_being_durable() {
 }
 
 #[test]
-fn a_member_that_streams_along_is_not_cut_off_by_a_compaction() {
+fn compaction_keeps_the_entries_that_an_active_follower_needs() {
     let mut group = Group::with(3, small);
     group.isolate(2);
     write(&mut group, 0, 50);
@@ -134,7 +134,7 @@ fn a_member_that_streams_along_is_not_cut_off_by_a_compaction() {
 }
 
 #[test]
-fn a_snapshot_that_nobody_reports_on_is_tried_again_in_the_end() {
+fn a_snapshot_transfer_without_a_report_is_eventually_retried() {
     let mut group = Group::with(3, small);
     away(&mut group, 2);
     write(&mut group, 0, 50);
@@ -143,7 +143,7 @@ fn a_snapshot_that_nobody_reports_on_is_tried_again_in_the_end() {
         let kind = skep_proto::raftpb::MessageType::MsgSnap;
         group.wire.iter().position(|(_, envelope)| envelope.message.r#type() == kind)
     };
-    // One message at a time, until the snapshot is on its way; it vanishes without a word.
+    // Deliver one message at a time until the snapshot is sent. Then drop it without a report.
     while snapshot(&group).is_none() {
         if let Some((from, envelope)) = group.wire.pop_front() {
             group.deliver(from, envelope);
@@ -167,7 +167,8 @@ fn a_lost_snapshot_is_sent_again() {
     let mut group = Group::with(3, small);
     away(&mut group, 2);
     write(&mut group, 0, 50);
-    // Answers get through, so that the leader tries, but what it sends does not.
+    // The follower's responses get through, so that the leader tries, but the leader's messages do
+    // not.
     group.cut.remove(&(2, 0));
     group.tick(10);
     group.heal();
@@ -188,7 +189,7 @@ fn a_joiner_takes_a_snapshot_that_was_taken_before_it_was_a_member() {
     group.propose(0, &["after"]);
     assert_eq!(group.members[1].recorder.entries(), group.members[0].recorder.entries());
     assert_eq!(group.status(1).members, group.status(0).members);
-    // It counts: the two of them are the quorum.
+    // The joiner must count as a voter: the quorum needs both members.
     group.restart(1, crate::Start::Restart);
     group.tick(40);
     let leader = group.leader();

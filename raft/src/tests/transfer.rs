@@ -1,4 +1,4 @@
-//! Handing leadership over.
+//! Tests of leadership transfers.
 
 use skep_proto::raftpb::MessageType;
 
@@ -28,7 +28,7 @@ fn leadership_goes_to_the_member_named_without_a_tick() {
 }
 
 #[test]
-fn what_is_under_way_commits_first() {
+fn proposals_in_flight_commit_before_the_transfer() {
     let mut group = Group::new(3);
     group.members[0].recorder.take_seen();
     let tickets = group.propose_only(0, &["a", "b"]);
@@ -40,7 +40,7 @@ fn what_is_under_way_commits_first() {
 }
 
 #[test]
-fn the_one_furthest_along_is_chosen() {
+fn the_member_with_the_most_complete_log_is_chosen() {
     let mut group = Group::new(3);
     group.cut.extend([(0, 1), (1, 0)]);
     group.propose(0, &["a"]);
@@ -49,7 +49,7 @@ fn the_one_furthest_along_is_chosen() {
 }
 
 #[test]
-fn nobody_to_hand_over_to() {
+fn a_transfer_needs_a_leader_and_a_valid_target() {
     let mut group = Group::new(1);
     assert_eq!(transfer(&mut group, 0, None), Err(TransferError::NoTarget));
     let mut group = Group::new(3);
@@ -84,7 +84,7 @@ fn a_follower_asks_a_stock_leader_as_etcds_followers_do() {
     assert_eq!((message.from(), message.to()), (own.0, leader.0));
     assert_eq!(message.term(), group.status(1).term);
 
-    // What a stock leader does then.
+    // Simulate a stock leader, which starts the transfer on that message.
     group.request(0, |core, request| core.transfer_to(request, Some(own)));
     group.run();
     assert_eq!(group.members[1].answers[&request], Answer::Transfer(Ok(own)));

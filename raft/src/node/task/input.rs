@@ -16,7 +16,7 @@ use crate::{
     wire,
 };
 
-/// A tick is late this many tick lengths after it was due.
+/// A tick counts as late if it arrives more than this many tick lengths after it was due.
 const LATE_TICK: u32 = 1;
 
 impl<S: StateMachine> Task<S> {

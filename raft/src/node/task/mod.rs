@@ -64,7 +64,7 @@ pub struct Inbox {
     pub finished: mpsc::Receiver<Finished>,
 }
 
-/// See the module.
+/// The state of the node's task: the core, and everything that executes its output.
 pub struct Task<S> {
     pub core: Core,
     pub state_machine: S,
@@ -86,7 +86,7 @@ pub struct NodeState {
     replies: BTreeMap<RequestId, Reply>,
     last_request: u64,
     answers: Vec<(RequestId, Answer)>,
-    /// Those who wait for a check of the disks.
+    /// The reply channels of callers that wait for a disk check.
     disk_checks: Vec<oneshot::Sender<()>>,
     sizes: Sizes,
     keys_in_use: Arc<BTreeSet<KeyId>>,
@@ -111,7 +111,7 @@ impl NodeState {
     }
 }
 
-/// Resolves at a time, or never.
+/// Resolves at `at`, or never if it is `None`.
 async fn due(at: Option<Instant>) {
     match at {
         Some(at) => sleep_until(at).await,
@@ -125,7 +125,8 @@ struct Ticks {
     length: Duration,
 }
 
-/// Waits for a tick, and takes those of a pause that are due too. Safe to drop.
+/// Waits for a tick, and also collects up to `paused` further ticks that are already due.
+/// Cancel-safe.
 async fn next_ticks(clock: &mut impl Clock, length: Duration, paused: u32) -> Ticks {
     clock.allow_delay(paused);
     poll_fn(|cx| clock.poll_tick(cx, length)).await;
@@ -168,6 +169,7 @@ impl<S: StateMachine> Task<S> {
     ) {
         let (notify_due, batch_due) =
             (due(self.state.notify_commits_at), due(self.state.next_batch_at));
+
         tokio::select! {
             biased;
             ticks = next_ticks => self.tick(&ticks),
@@ -189,6 +191,8 @@ impl<S: StateMachine> Task<S> {
                 self.core.notify_commits();
             }
         }
+
+        // Take whatever else is queued, so that the next round handles it as one batch.
         while let Ok(done) = inbox.done.try_recv() {
             self.done(done);
         }
@@ -225,7 +229,7 @@ impl<S: StateMachine> Task<S> {
         }
     }
 
-    /// Runs the core once.
+    /// Runs the core until it has no more output, then publishes the status and sends the replies.
     fn round(&mut self) {
         while self.state.stop.is_none() {
             if self.core.in_flight() == 0
@@ -242,12 +246,15 @@ impl<S: StateMachine> Task<S> {
             }
             self.perform(output);
         }
+
         if self.state.stopping.is_some() && !self.state.handing_over && self.core.in_flight() == 0 {
             self.stop(StopReason::Asked);
         }
         if self.state.notify_commits_at.is_none() && self.core.commits_unsent() {
             self.state.notify_commits_at = Some(Instant::now() + COMMIT_NOTIFY_DELAY);
         }
+
+        // Publish first, so that a caller who gets a reply sees a status that matches it.
         self.publish();
         if !self.state.disk_checks.is_empty() && !self.core.has_unchecked_disks() {
             for reply in self.state.disk_checks.drain(..) {
@@ -265,12 +272,13 @@ impl<S: StateMachine> Task<S> {
         }
     }
 
-    /// The first reason is kept.
+    /// Makes the node stop after this round. If it is called again, the first reason is kept.
     fn stop(&mut self, reason: StopReason) {
         self.state.stop.get_or_insert(reason);
     }
 
-    /// Watchers are woken only by significant changes, but always see the current status.
+    /// Publishes the current status. Watchers always see it, but are woken only by significant
+    /// changes.
     fn publish(&mut self) {
         let status = Status {
             sizes: self.state.sizes,

@@ -35,7 +35,7 @@ impl<S: StateMachine> Task<S> {
         }
     }
 
-    /// Runs something that waits for others, and hands its result to this task.
+    /// Spawns work that waits for other nodes, and sends its result to this task.
     fn in_background(&self, work: impl Future<Output = Finished> + Send + 'static) {
         let finished = self.finished.clone();
         tokio::spawn(async move {
@@ -123,8 +123,8 @@ impl<S: StateMachine> Task<S> {
         self.stop(StopReason::StateMachine { index, detail });
     }
 
-    /// The core limits its writes in flight, so the queue has room. If the thread has ended, its
-    /// last event says why.
+    /// Submits a task to the log writer. The core limits its writes in flight, so a full queue is a
+    /// fault. If the thread has ended, its last event reports the reason.
     pub(super) fn submit(&mut self, work: LogTask) {
         if let Err(SubmitError::Full(_)) = self.log.submit(work) {
             self.stop(StopReason::Fault("the log writer's queue is full".to_owned()));

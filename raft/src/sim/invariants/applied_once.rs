@@ -11,7 +11,7 @@ pub struct AppliedOnce {
 }
 
 impl AppliedOnce {
-    /// The replica was replaced by a snapshot.
+    /// Records that the replica was restored from a snapshot at this index.
     pub fn restore(&mut self, index: u64) {
         self.last = index;
     }

@@ -11,20 +11,20 @@ pub struct Durability {
 }
 
 impl Durability {
-    /// A client was told that the entry at this index is committed.
+    /// Records that a client was told that the entry at this index is committed.
     pub fn acknowledged(&mut self, index: u64) {
         self.last = self.last.max(index);
         self.count += 1;
     }
 
-    /// How many writes were acknowledged.
+    /// Returns the number of acknowledged writes.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The group is whole again, and a replica has applied everything up to `applied`. What it
-    /// holds there is what others hold (state machine safety), so only how far it goes is in
-    /// question.
+    /// Checks that a replica of the healed group, which has applied everything up to `applied`, has
+    /// reached the last acknowledged write. Its entries need no comparison here, because state
+    /// machine safety covers them.
     pub fn check(&self, place: usize, applied: u64) -> Result<(), Violation> {
         if applied >= self.last {
             return Ok(());

@@ -11,7 +11,8 @@ pub struct ElectionSafety {
 }
 
 impl ElectionSafety {
-    /// A member leads in this term. True when it is seen for the first time.
+    /// Records that a member leads in this term, and checks that no other one did. Returns whether
+    /// this is the first observation of the term's leader.
     pub fn leads(&mut self, raft_id: RaftId, term: u64) -> Result<bool, Violation> {
         match self.leaders.insert(term, raft_id) {
             None => Ok(true),

@@ -1,5 +1,6 @@
-//! Entry format: a member is given no entry in a format that it does not read. Members are upgraded
-//! one after the other, and a stock manager never is, so a group is mixed for as long as it takes.
+//! Entry format: a member never receives an entry in a format that it cannot read. Members are
+//! upgraded one after the other, and a stock manager never is, so a group can have mixed versions
+//! for any length of time.
 
 use super::super::program::Program;
 use super::Violation;

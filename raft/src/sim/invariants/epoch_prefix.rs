@@ -1,6 +1,7 @@
-//! Epoch prefix: what commits of the proposals of one epoch is a prefix of them, none twice, and
-//! nothing that was refused. The contract of [`Epoch`](crate::Epoch): later proposals are computed
-//! on top of earlier ones, so one may not commit without the other.
+//! Epoch prefix: the committed proposals of an epoch are a prefix of all its proposals. None
+//! commits twice, and none that was refused commits. This is the contract of
+//! [`Epoch`](crate::Epoch): later proposals are computed on top of earlier ones, so a later one
+//! must not commit without the earlier ones.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::{Committed, Epoch, Ticket};
 struct Proposed {
     life: u32,
     epoch: u64,
-    /// Its place among the proposals of its epoch.
+    /// The proposal's position among those of its epoch.
     number: u64,
     ticket: Ticket,
     refused: bool,
@@ -29,7 +30,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A proposal was made, and taken or refused at once.
+    /// Records a proposal. `taken` is false if it was refused at once.
     pub fn proposed(&mut self, life: u32, epoch: Epoch, ticket: Ticket, data: &[u8], taken: bool) {
         let hash = hash_bytes(data);
         let count = self.taken.entry((life, epoch.0)).or_default();
@@ -46,7 +47,8 @@ impl Ledger {
         self.by_ticket.insert((life, ticket), hash);
     }
 
-    /// The proposer learns that it will not commit.
+    /// Records that the proposer was told of a refusal, and checks that the proposal has not
+    /// committed.
     pub fn refused(&mut self, life: u32, ticket: Ticket) -> Result<(), Violation> {
         let hash = self.by_ticket.get(&(life, ticket));
         let Some(proposed) = hash.and_then(|hash| self.proposed.get_mut(hash)) else {
@@ -61,7 +63,8 @@ impl Ledger {
         }
     }
 
-    /// It is applied somewhere for the first time.
+    /// Records that an entry is applied for the first time on any member, and checks that it is the
+    /// next proposal of its epoch.
     pub fn committed(&mut self, entry: &Committed) -> Result<(), Violation> {
         let index = entry.index;
         let Some(proposed) = self.proposed.get_mut(&hash_bytes(&entry.data)) else {
@@ -90,7 +93,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The proposer learns that it committed.
+    /// Checks that an entry that is reported as committed under a ticket is the one proposed with
+    /// that ticket.
     pub fn acknowledged(
         &self,
         life: u32,

@@ -12,8 +12,8 @@ use crate::RaftId;
 
 #[derive(Debug, Default)]
 pub struct LeaderCompleteness {
-    /// The highest commit index seen at a member in this term. What it includes was committed in
-    /// this term or before.
+    /// By term: the highest commit index seen at a member in that term. The entries up to it were
+    /// committed in that term or before.
     commits: BTreeMap<u64, u64>,
     /// The term of each committed entry.
     terms: BTreeMap<u64, u64>,
@@ -22,7 +22,8 @@ pub struct LeaderCompleteness {
 }
 
 impl LeaderCompleteness {
-    /// A member leads in this term, seen for the first time.
+    /// Checks that a newly observed leader has every entry that was committed before its term, and
+    /// saves its log.
     pub fn leads(&mut self, raft_id: RaftId, term: u64, log: &LogView) -> Result<(), Violation> {
         for (index, written) in self.terms.range(..=self.committed_by(term - 1)) {
             check((raft_id, term, log), *index, *written)?;
@@ -31,8 +32,9 @@ impl LeaderCompleteness {
         Ok(())
     }
 
-    /// A member in this term knows that everything up to `commit` is committed. The leader of an
-    /// earlier term may learn of it after others were elected, so those are checked as well.
+    /// Records that a member in this term knows everything up to `commit` to be committed. The
+    /// leader of an earlier term may learn of a commit after others were elected, so their logs are
+    /// checked as well.
     pub fn commits(&mut self, term: u64, commit: u64, log: &LogView) -> Result<(), Violation> {
         let known = self.committed_by(term);
         if commit <= known {
@@ -50,7 +52,7 @@ impl LeaderCompleteness {
         Ok(())
     }
 
-    /// The last entry known to have been committed in this term or before.
+    /// Returns the index of the last entry known to have been committed in this term or before.
     fn committed_by(&self, term: u64) -> u64 {
         self.commits.range(..=term).map(|(_, commit)| *commit).max().unwrap_or_default()
     }
@@ -104,12 +106,13 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_is_learned_of_late_is_held_against_leaders_elected_since() {
+    fn a_late_commit_is_checked_against_leaders_elected_since() {
         let mut completeness = LeaderCompleteness::default();
         completeness.leads(RaftId(3), 3, &log(&[1, 2])).unwrap();
         completeness.leads(RaftId(5), 5, &log(&[1])).unwrap();
         assert!(completeness.commits(3, 2, &log(&[1, 2])).is_err());
-        // Likewise when it was known before as committed, but only by a later term.
+        // The check also fails if the entry was already known as committed, but only in a later
+        // term.
         let mut completeness = LeaderCompleteness::default();
         completeness.leads(RaftId(5), 5, &log(&[1])).unwrap();
         completeness.commits(6, 2, &log(&[1, 2])).unwrap();

@@ -1,7 +1,7 @@
-//! Linearizability of registers: there is an order of all operations on a key, each at some moment
-//! between its call and its return, in which every read gives what was written last. Herlihy and
-//! Wing 1990; searched for as Wing and Gong 1993, with the states that were seen remembered (Lowe
-//! 2017).
+//! Linearizability of registers: the operations on a key can be ordered, each at some moment
+//! between its call and its return, so that every read returns the last written value (Herlihy and
+//! Wing 1990). The search for that order follows Wing and Gong 1993, with memoization of visited
+//! states (Lowe 2017).
 //!
 //! Histories are checked key by key, which is enough (the property is local). Values written to a
 //! key are different from one another, so a write whose outcome is unknown and whose value nobody
@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-/// What a client did.
+/// A client's read or write, with its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Wrote this value; `0` is what a key holds before its first write.
@@ -21,19 +21,19 @@ pub enum Action {
 /// One operation on a key.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
-    /// What was done.
+    /// The read or write.
     pub action: Action,
-    /// When it was called.
+    /// The time of the call.
     pub called: u64,
-    /// When it returned; `None` when nobody knows whether it happened: it may have at any time
-    /// after the call, or not at all.
+    /// The time of the return, or `None` if the outcome is unknown: the operation may have taken
+    /// effect at any time after the call, or not at all.
     pub returned: Option<u64>,
 }
 
-/// How a check ended.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is such an order.
+    /// A valid order of the operations exists.
     Linearizable,
     /// No valid order of the operations exists.
     NotLinearizable,
@@ -41,10 +41,11 @@ pub enum Verdict {
     Undecided,
 }
 
-/// States that a search may look at before it gives up: a second or so.
+/// Maximum number of states that a search visits before it gives up, which takes about a second.
 pub const STATES_MAX: usize = 1_000_000;
 
-/// Operations on one key that can be checked: the width of the set of those that are done.
+/// Maximum number of operations per key that can be checked: the width of the bit set of completed
+/// ones.
 pub const OPERATIONS_MAX: usize = 256;
 
 type Done = [u128; 2];
@@ -60,7 +61,7 @@ pub fn check(history: &[Operation]) -> Verdict {
         .collect();
     let unseen = |operation: &Operation| match (operation.action, operation.returned) {
         (Action::Write(value), None) => !read.contains(&value),
-        // A read without an answer says nothing.
+        // A read without an answer constrains nothing.
         (Action::Read(_), None) => true,
         _ => false,
     };
@@ -75,7 +76,8 @@ pub fn check(history: &[Operation]) -> Verdict {
 fn search(operations: &[Operation]) -> Verdict {
     let must: usize = operations.iter().filter(|op| op.returned.is_some()).count();
     let mut seen: HashSet<(Done, u64)> = HashSet::new();
-    // The operations done, the value they leave, and how many of them had to be done.
+    // Each state: the operations ordered so far, the value that they leave, and how many of them
+    // have returned and so must be in the order.
     let mut open: Vec<(Done, u64, usize)> = vec![([0; 2], 0, 0)];
     while let Some((done, value, count)) = open.pop() {
         if count == must {
@@ -87,7 +89,7 @@ fn search(operations: &[Operation]) -> Verdict {
         if seen.len() > STATES_MAX {
             return Verdict::Undecided;
         }
-        // The next one must have been called before any other that is not done returned.
+        // An operation can come next only if it was called before any pending one returned.
         let pending = || operations.iter().enumerate().filter(|(n, _)| !is_done(&done, *n));
         let first_return = pending().filter_map(|(_, op)| op.returned).min().unwrap_or(u64::MAX);
         for (n, operation) in pending().take_while(|(_, op)| op.called <= first_return) {
@@ -112,7 +114,8 @@ fn is_done(done: &Done, n: usize) -> bool {
 mod tests {
     use super::*;
 
-    /// `w1 0-10`: writes 1, called at 0, returned at 10; `r1 5-?`: no answer.
+    /// Parses a history. `w1 0-10` writes 1, is called at 0 and returns at 10. `r1 5-?` is a read
+    /// without an answer.
     fn history(script: &str) -> Vec<Operation> {
         let operation = |text: &str| {
             let (what, when) = text.trim().split_once(' ').unwrap();
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn histories() {
+    fn only_linearizable_histories_are_accepted() {
         let cases = [
             ("r0 0-1", true),
             ("r1 0-1", false),
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn many_unknown_writes_are_no_burden() {
+    fn many_writes_with_unknown_outcomes_do_not_exhaust_the_search() {
         let mut script: Vec<_> = (1..200).map(|n| format!("w{n} {n}-?")).collect();
         script.push("r77 300-301".to_owned());
         script.push("r0 302-303".to_owned());

@@ -17,7 +17,8 @@ pub struct LogMatching {
 }
 
 impl LogMatching {
-    /// A member wrote these entries; `log` holds them already.
+    /// Checks entries that a member wrote against those that others wrote. `log` already holds
+    /// them.
     pub fn wrote(&mut self, log: &LogView, entries: &[Entry]) -> Result<(), Violation> {
         for entry in entries {
             let before = entry.index.checked_sub(1).and_then(|index| log.term(index));

@@ -10,13 +10,13 @@ use crate::{Membership, RaftId};
 
 #[derive(Debug, Default)]
 pub struct Memberships {
-    /// By index up to which was applied.
+    /// The observed membership at each applied index.
     at: BTreeMap<u64, Arc<Membership>>,
     nodes: BTreeMap<RaftId, String>,
 }
 
 impl Memberships {
-    /// The newest membership that any member has applied.
+    /// Returns the newest membership that any member has applied.
     pub fn newest(&self) -> Option<&Membership> {
         self.at.last_key_value().map(|(_, membership)| &**membership)
     }
@@ -35,12 +35,14 @@ impl Memberships {
                 "at index {index} {own} holds {membership:?}, others held {known:?}"
             )));
         }
+
         if let Some((_, before)) = self.at.range(..index).next_back() {
             forgets_nobody(before, membership, index)?;
         }
         if let Some((later, after)) = self.at.range(index..).next() {
             forgets_nobody(membership, after, *later)?;
         }
+
         for member in membership.members() {
             let node = self.nodes.entry(member.raft_id).or_insert_with(|| member.node_id.clone());
             if *node != member.node_id {

@@ -34,12 +34,12 @@ use crate::{Batch, Committed, Entry, EntryKind, Membership, RaftId, Ticket};
 pub struct Violation {
     /// The invariant's name, which is its file's.
     pub invariant: &'static str,
-    /// What was observed.
+    /// A description of the violation.
     pub detail: String,
 }
 
 impl Violation {
-    /// A violation of this invariant.
+    /// Creates a violation of the named invariant.
     pub fn new(invariant: &'static str, detail: impl Into<String>) -> Self {
         Self { invariant, detail: detail.into() }
     }
@@ -72,7 +72,8 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// The invariants for a program with this [`older_format`](super::Program::older_format).
+    /// Creates the invariants for a program with this
+    /// [`older_format`](super::Program::older_format).
     pub fn new(older_format: fn(&Bytes) -> Bytes) -> Self {
         Self {
             older_format,
@@ -88,7 +89,7 @@ impl Invariants {
         }
     }
 
-    /// A member was observed leading.
+    /// Checks a member that was observed leading in this term.
     pub fn leads(&mut self, raft_id: RaftId, term: u64, log: &LogView) -> Result<(), Violation> {
         if self.elections.leads(raft_id, term)? {
             self.completeness.leads(raft_id, term, log)?;
@@ -96,12 +97,12 @@ impl Invariants {
         Ok(())
     }
 
-    /// A member in this term considers everything up to `commit` committed.
+    /// Checks a member that, in this term, considers everything up to `commit` committed.
     pub fn commits(&mut self, term: u64, commit: u64, log: &LogView) -> Result<(), Violation> {
         self.completeness.commits(term, commit, log)
     }
 
-    /// A member passes this batch to its disk.
+    /// Checks a batch that a member passes to its disk, and adds it to `log`.
     pub fn writes(&mut self, log: &mut LogView, batch: &Batch) -> Result<(), Violation> {
         log.write(batch);
         let older = |entry: &Entry| match entry.kind {
@@ -112,7 +113,7 @@ impl Invariants {
         self.logs.wrote(log, &entries)
     }
 
-    /// A member's state machine is about to apply these entries.
+    /// Checks entries that a member's state machine is about to apply.
     pub fn applies(
         &mut self,
         life: u32,
@@ -133,12 +134,12 @@ impl Invariants {
         Ok(())
     }
 
-    /// A member's state machine is told of a refusal.
+    /// Checks a refusal that is reported to a member's state machine.
     pub fn refuses(&mut self, life: u32, ticket: Ticket) -> Result<(), Violation> {
         self.ledger.lock().refused(life, ticket)
     }
 
-    /// A member has this membership after applying everything up to `index`.
+    /// Checks the membership that a member has after applying everything up to `index`.
     pub fn membership(
         &mut self,
         own: RaftId,
@@ -148,7 +149,7 @@ impl Invariants {
         self.memberships.holds(own, index, membership)
     }
 
-    /// A watcher event.
+    /// Checks an event of a watcher.
     pub fn watched(&mut self, watched: Watched) -> Result<(), Violation> {
         self.watches.saw(watched, &self.history)
     }

@@ -10,24 +10,26 @@ use super::{LogView, Violation};
 use crate::conf_change::ConfChange;
 use crate::{Entry, EntryKind, Membership, RaftId, Role, Status, quorum};
 
-/// See the module.
+/// The observed membership changes and learners, for checking the rules above.
 #[derive(Debug, Default)]
 pub struct QuorumMargin {
     /// Index and term of every entry that changes the members.
     changes: BTreeSet<(u64, u64)>,
     /// Members that have no vote, with the index of the entry that added them.
     learners: BTreeMap<RaftId, u64>,
-    /// The members that a leader counts, and its commit index when it began to count these.
+    /// By leader and term: the membership that the leader counts votes in, and its commit index
+    /// when that membership was first seen.
     counted: BTreeMap<(RaftId, u64), (Arc<Membership>, u64)>,
 }
 
-/// Reachable voters beyond the quorum.
+/// Returns the number of reachable voters beyond the quorum; negative without a quorum.
 fn margin(voters: usize, reachable: usize) -> i64 {
     reachable as i64 - quorum(voters) as i64
 }
 
 impl QuorumMargin {
-    /// A member writes an entry. `log_end` is the last entry in another member's log.
+    /// Checks an entry that a member writes, if it is a membership change that the member proposes
+    /// as the leader. `log_end` returns the last index of another member's log.
     pub fn writes(
         &mut self,
         status: &Status,
@@ -82,7 +84,7 @@ impl QuorumMargin {
         Ok(())
     }
 
-    /// A member asks another one for its vote.
+    /// Checks that neither the sender nor the receiver of a vote request is a learner.
     pub fn asks_for_vote(&self, from: RaftId, to: RaftId) -> Result<(), Violation> {
         match [from, to].into_iter().find(|member| self.learners.contains_key(member)) {
             Some(learner) => {
@@ -92,10 +94,10 @@ impl QuorumMargin {
         }
     }
 
-    /// A member has this status.
+    /// Checks that a quorum of voters has stored the entry at a leader's commit index.
     pub fn commits(&mut self, status: &Status, log: &LogView) -> Result<(), Violation> {
         let commit = status.commit_index;
-        // What was committed in an earlier term was counted by others.
+        // An entry of an earlier term may have been committed by another leader, with other voters.
         if !status.leads() || log.term(commit) != Some(status.term) {
             return Ok(());
         }

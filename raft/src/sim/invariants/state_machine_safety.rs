@@ -24,7 +24,8 @@ pub struct History {
 }
 
 impl History {
-    /// A member applies an entry. True when it is the first to.
+    /// Records that a member applies an entry, and checks it against the history. Returns whether
+    /// no member has applied it before.
     pub fn apply(&mut self, life: u32, entry: &Committed) -> Result<bool, Violation> {
         let fact = Fact { term: entry.term, hash: hash_bytes(&entry.data) };
         if let Some(known) = self.facts.get(&entry.index) {
@@ -54,27 +55,27 @@ impl History {
         Ok(true)
     }
 
-    /// All of it in order.
+    /// Returns all committed entries, in index order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, Fact)> {
         self.facts.iter().map(|(index, fact)| (*index, *fact))
     }
 
-    /// The first entry after an index.
+    /// Returns the index of the first entry after `index`.
     pub fn next_after(&self, index: u64) -> Option<u64> {
         self.facts.range(index + 1..).next().map(|(index, _)| *index)
     }
 
-    /// The last entry.
+    /// Returns the index of the last entry, or 0 if there is none.
     pub fn last(&self) -> u64 {
         self.facts.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.facts.len()
     }
 
-    /// Whether nothing was committed.
+    /// Returns whether nothing was committed.
     pub fn is_empty(&self) -> bool {
         self.facts.is_empty()
     }

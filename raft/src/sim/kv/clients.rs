@@ -52,7 +52,8 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// With `answers_early`, clients consider a write done when it is proposed: an injected bug.
+    /// Creates the clients. With `answers_early`, they consider a write done when it is proposed,
+    /// which is an injected bug.
     pub fn new(answers_early: bool) -> Self {
         Self {
             clients: [Doing::Nothing { until_ms: 0 }; CLIENTS],
@@ -99,12 +100,14 @@ impl Kv {
         }
         let place = up[turn.rng.random_range(0..up.len())];
         let now_ms = turn.now_ms;
+
         if turn.rng.random_bool(0.5) {
             let read = turn.read(place);
             let operation = self.call(key, Action::Read(u64::MAX));
             self.clients[client] = Doing::Reading { key, operation, read, since_ms: now_ms };
             return;
         }
+
         // Clients look for a leader. Sometimes several members consider themselves one.
         let leaders: Vec<_> =
             up.iter().filter(|place| turn.machine(**place).is_some_and(|m| m.leads())).collect();
@@ -115,8 +118,9 @@ impl Kv {
         if turn.rng.random_range(0..40) == 0 {
             self.burst(place, turn);
         }
+
         let padding = match turn.rng.random_range(0..60) {
-            // Too large: refused, as are later proposals.
+            // This proposal is too large, so it is refused, and so are later ones of its epoch.
             0 => PROPOSAL_BYTES_MAX,
             1..4 => turn.rng.random_range(0..40_000),
             _ => turn.rng.random_range(0..60),

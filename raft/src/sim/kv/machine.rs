@@ -16,9 +16,9 @@ use crate::{
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It committed.
+    /// The proposal has committed.
     Done,
-    /// It will not commit.
+    /// The proposal will not commit.
     Refused,
     /// The outcome is unknown.
     Unknown,
@@ -46,7 +46,7 @@ pub struct KvMachine {
 /// place, which is small.
 const NEWEST: u8 = 0xff;
 
-/// An entry in the older format.
+/// Converts an entry to the older format.
 pub(super) fn older_format(data: &Bytes) -> Bytes {
     if data.first() == Some(&NEWEST) { data.slice(1..) } else { data.clone() }
 }
@@ -97,17 +97,17 @@ impl KvMachine {
         self.seen.lock().push(Watched::Began { watcher: self.watcher, index: self.index });
     }
 
-    /// Whether this replica accepts writes.
+    /// Returns whether this replica accepts writes.
     pub fn leads(&self) -> bool {
         self.epoch.is_some()
     }
 
-    /// The member instance of this replica.
+    /// Returns the number of the member instance that this replica belongs to.
     pub fn life(&self) -> u32 {
         self.host.life
     }
 
-    /// Proposes a write; `None` if it is refused at once.
+    /// Proposes a write. Returns `None` if it is refused at once.
     pub fn write(&mut self, key: u8, value: u64, padding: usize) -> Option<Ticket> {
         let epoch = self.epoch?;
         self.next_ticket += 1;
@@ -118,12 +118,12 @@ impl KvMachine {
         Some(ticket)
     }
 
-    /// The value of a key; 0 before the first write.
+    /// Returns the value of a key; 0 before the first write.
     pub fn get(&self, key: u8) -> u64 {
         self.registers.get(&key).copied().unwrap_or(0)
     }
 
-    /// Outcomes of proposals since the last call.
+    /// Returns the outcomes of proposals since the last call.
     pub fn take_outcomes(&mut self) -> Vec<(Ticket, Outcome)> {
         std::mem::take(&mut self.outcomes)
     }

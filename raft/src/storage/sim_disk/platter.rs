@@ -101,7 +101,7 @@ impl State {
         }
     }
 
-    /// Whether the process may have one more file open.
+    /// Fails if the process is simulated to be out of file descriptors.
     pub fn file_left(&self) -> io::Result<()> {
         if self.faults.no_more_files {
             Err(io::Error::other("simulated: too many open files"))
@@ -201,7 +201,7 @@ impl SimFileState {
     }
 }
 
-/// Like `Vec::resize` with zeros, which writes them one by one in a debug build.
+/// Resizes with zeros. Faster than `Vec::resize`, which writes them one by one in a debug build.
 fn resize(bytes: &mut Vec<u8>, len: usize) {
     bytes.truncate(len);
     let mut zeros = vec![0; len - bytes.len()];

@@ -1,10 +1,10 @@
-//! What the log does on a disk that behaves.
+//! Tests of the log on a disk without faults.
 
 use super::*;
 use crate::storage::RealDisk;
 
 #[test]
-fn every_history_is_found_again() {
+fn random_histories_are_recovered_after_a_restart() {
     for seed in 0..20 {
         let disk = SimDisk::new("state");
         let model = with_history(&disk, seed, 60);
@@ -13,12 +13,13 @@ fn every_history_is_found_again() {
 }
 
 #[test]
-fn a_real_folder_works_and_shows_no_secret() {
+fn a_log_in_a_real_folder_is_recovered_and_encrypted() {
     let folder = tempfile::tempdir().unwrap();
     let open = || {
         let disk = RealDisk::open(folder.path()).unwrap();
         FileLog::new(Arc::new(disk), &ring(1), FileLogConfig::default())
     };
+
     let mut log = open();
     assert!(log.load().unwrap().is_none());
     log.create(&identity()).unwrap();
@@ -30,12 +31,15 @@ fn a_real_folder_works_and_shows_no_secret() {
     assert_eq!(log.read_snapshot().unwrap(), Some(big.clone()));
     assert!(log.sizes().snapshot_bytes > 3 << 20 && log.sizes().log_bytes > 0);
     drop(log);
+
     let mut log = open();
     let recovered = log.load().unwrap().unwrap();
     assert_eq!(recovered.identity, identity());
     assert_eq!(recovered.snapshot, Some(big));
     assert_eq!(recovered.entries, entries[30..]);
     drop(log);
+
+    // No file may contain the payload in plain text.
     let mut seen = 0;
     for file in std::fs::read_dir(folder.path()).unwrap() {
         let contents = std::fs::read(file.unwrap().path()).unwrap();
@@ -77,7 +81,7 @@ fn one_batch_is_one_sync() {
 }
 
 #[test]
-fn what_raft_forbids_is_refused_and_changes_nothing() {
+fn invalid_calls_are_refused_and_change_nothing() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     assert!(matches!(log.append(&batch(None, vec![])), Err(StorageError::Misuse(_))));

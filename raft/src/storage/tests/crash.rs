@@ -1,15 +1,16 @@
-//! Power cuts at any change the disk makes, with any subset of the unsynced surviving.
+//! Tests of power failures at any change to the disk, with any subset of the unsynced changes
+//! surviving.
 
 use super::*;
 use crate::storage::Disk as _;
 use crate::storage::sim_disk::Faults;
 use proptest::prelude::*;
 
-/// Makes up the next call of a history.
+/// Generates the next call of a history.
 pub type NextCall = fn(&Model, &mut StdRng) -> Call;
 
-/// Runs a random history until the power goes out at change `cut`; returns what was acknowledged
-/// last and, when a call was under way, what it would have led to.
+/// Runs a random history until the power fails at change `cut`. Returns the last acknowledged
+/// state, and the state that the interrupted call would have led to.
 fn run_until_cut(
     disk: &SimDisk,
     next_call: NextCall,
@@ -34,7 +35,8 @@ fn run_until_cut(
     }
 }
 
-/// What is found must be what was acknowledged, or that and the call that was under way.
+/// Checks that the state recovered after a power failure is the acknowledged one, with or without
+/// the interrupted call.
 pub fn check(next_call: NextCall, seed: u64, cut: u64, crash_seed: u64) {
     let disk = SimDisk::new("state");
     let (acknowledged, under_way) = run_until_cut(&disk, next_call, seed, cut);
@@ -44,7 +46,7 @@ pub fn check(next_call: NextCall, seed: u64, cut: u64, crash_seed: u64) {
     let found = found.map(Model::normalized);
     let allowed = [acknowledged.map(Model::normalized), under_way.map(Model::normalized)];
     assert!(allowed.contains(&found), "{what}: found {found:?}, allowed {allowed:?}");
-    // And the log goes on from there.
+    // The recovered log must accept further writes.
     let mut log = log_on(&disk);
     match log.load().unwrap() {
         None => log.create(&identity()).unwrap(),
@@ -64,8 +66,8 @@ fn every_cut_of_a_first_start_recovers() {
     }
 }
 
-/// A disk may keep the renaming of a file and lose its creation: what lay under the name before
-/// must not come up then.
+/// A disk may keep the rename of a file and lose its creation. An earlier file with the same
+/// temporary name must not become the log then.
 #[test]
 fn an_unfinished_file_never_becomes_the_log() {
     for seed in 0..200 {

@@ -1,4 +1,4 @@
-//! Syncs that fail, disks that fill up, files that cannot be read.
+//! Tests of failed syncs, full disks and unreadable files.
 
 use super::*;
 use crate::storage::sim_disk::Faults;
@@ -19,7 +19,7 @@ fn run_until_error(disk: &SimDisk, seed: u64, faults: Faults) -> (Model, Model, 
         };
         match done {
             Ok(true) => model = next,
-            // A snapshot that does not fit is not there, and that is all.
+            // A snapshot that does not fit on the disk is skipped, with no other effect.
             Ok(false) => {}
             Err(error) if error.is_transient() => {}
             Err(error) => {
@@ -42,14 +42,14 @@ fn survives(seeds: u64, faults: &Faults, says: &str) {
         assert!(matches!(error, StorageError::Io { .. }), "{error}");
         assert!(error.to_string().contains("state/"), "names the file: {error}");
         assert!(error.to_string().contains(says), "{error}");
-        // The process may go down with the machine or alone.
+        // Simulate either a power failure or the death of the process alone.
         if seed % 2 == 0 {
             disk.crash(seed);
         } else {
             disk.kill();
         }
         let seen = found(&disk).unwrap().map(Model::normalized).unwrap();
-        // What the next process believed must not be what only the cache showed it.
+        // The state that the restarted process loaded must be durable, not only in the cache.
         disk.crash(seed + 1);
         let found = found(&disk).unwrap().map(Model::normalized).unwrap();
         assert_eq!(found, seen, "seed {seed}");
@@ -82,7 +82,7 @@ fn a_full_disk_is_final_and_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn an_unreadable_file_is_named() {
+fn the_error_names_an_unreadable_file() {
     for name in ["log", "format"] {
         let disk = SimDisk::new("state");
         with_history(&disk, 3, 30);
@@ -93,7 +93,7 @@ fn an_unreadable_file_is_named() {
 }
 
 #[test]
-fn a_disk_that_lies_about_syncs_is_found_out() {
+fn the_witness_detects_a_disk_that_ignores_syncs() {
     let mut found_out = 0;
     for seed in 0..30 {
         let disk = SimDisk::new("state");

@@ -1,11 +1,11 @@
-//! Frames of the log file that are torn, cut, missing or strange: what may be cut off and what must
-//! be named.
+//! Tests of torn, truncated, missing and foreign frames in the log file: which may be cut off, and
+//! which must be reported as damage.
 
 use super::*;
 use crate::storage::Disk as _;
 use crate::storage::frame::{FRAME_ALIGN_BYTES, HEADER_BYTES, Header, aligned};
 
-/// Where the frames of the log begin, and their headers.
+/// Returns the offset and header of each frame of the log.
 fn frames(disk: &SimDisk) -> Vec<(u64, Header)> {
     let contents = disk.contents("log").unwrap();
     let (mut at, mut frames) = (0, Vec::new());
@@ -20,14 +20,15 @@ fn frames(disk: &SimDisk) -> Vec<(u64, Header)> {
     frames
 }
 
-/// A log with five batches after its first frame, and what it holds after each of them.
+/// Writes a log with five batches after its first frame. Returns the expected state at the start
+/// and after each batch.
 fn five_batches(disk: &SimDisk) -> Vec<Model> {
     let mut log = log_on(disk);
     log.create(&identity()).unwrap();
     let mut model = Model::new();
     let mut states = vec![model.clone()];
     for n in 1..=5 {
-        // Of several sectors each.
+        // Each batch spans several sectors.
         let call =
             Call::Append(batch(Some((n, 0)), vec![entry(2 * n - 1, n, 700), entry(2 * n, n, 900)]));
         run(&mut log, &call).unwrap();
@@ -78,7 +79,7 @@ fn a_torn_last_batch_that_was_acknowledged_is_damage() {
 }
 
 #[test]
-fn a_file_that_was_cut_is_damage_unless_only_room_is_gone() {
+fn truncation_is_damage_unless_only_preallocated_space_is_lost() {
     let disk = SimDisk::new("state");
     let states = five_batches(&disk);
     let (last, header) = *frames(&disk).last().unwrap();
@@ -96,14 +97,14 @@ fn a_file_that_was_cut_is_damage_unless_only_room_is_gone() {
 }
 
 #[test]
-fn what_was_there_before_the_file_got_its_name_is_never_cut_off() {
+fn batches_written_before_the_rename_are_never_cut_off() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
     let entries: Vec<_> = (1..=5).map(|index| entry(index, 1, 900_000)).collect();
     log.append(&batch(Some((1, 5)), entries.clone())).unwrap();
     drop(log);
-    // Written anew, in several frames.
+    // Loading rewrites the file, in several frames.
     assert_eq!(found(&disk).unwrap().unwrap().entries, entries);
     let frames = frames(&disk);
     assert!(frames.len() > 2);
@@ -112,7 +113,7 @@ fn what_was_there_before_the_file_got_its_name_is_never_cut_off() {
         let rotten = disk.copy();
         rotten.flip("log", at + header.frame_bytes() - 1, 1);
         found(&rotten).unwrap_err();
-        // With nothing at all in its place.
+        // Also try the frame replaced by zeros.
         let gone = disk.copy();
         let zeros = vec![0; header.frame_bytes() as usize];
         gone.open("log").unwrap().write_at(at, &zeros).unwrap();
@@ -121,8 +122,8 @@ fn what_was_there_before_the_file_got_its_name_is_never_cut_off() {
 }
 
 #[test]
-fn a_frame_of_another_file_is_never_taken() {
-    // Two files that go on from the same log under the same key, with the same numbers.
+fn a_frame_of_another_file_is_never_accepted() {
+    // Two files that continue the same log under the same key, with the same batch numbers.
     let here = SimDisk::new("state");
     five_batches(&here);
     let there = here.copy();
@@ -150,17 +151,17 @@ fn a_frame_of_another_file_is_never_taken() {
         disk
     };
 
-    // As the next ones: cut off.
+    // Foreign frames after the last batch are cut off.
     let further = &theirs[ours.len()..];
     for frames in [further, &further[..1], &further[1..]] {
         assert_eq!(found(&with_theirs(frames)).unwrap().as_ref(), Some(&expected));
     }
-    // In the place of an acknowledged one: named.
+    // A foreign frame in place of an acknowledged one is reported as damage.
     for n in 1..ours.len() {
         named(&with_theirs(&theirs[n..=n]), "acknowledged");
     }
-    // In the place of the last one, when nothing says that it was acknowledged: cut off, and not
-    // taken.
+    // A foreign frame in place of the last one is cut off if no witness shows that the batch was
+    // acknowledged.
     let disk = with_theirs(&theirs[ours.len() - 1..]);
     disk.remove("witness").unwrap();
     let found = found(&disk).unwrap().unwrap();
@@ -168,7 +169,7 @@ fn a_frame_of_another_file_is_never_taken() {
 }
 
 #[test]
-fn what_was_cut_off_stays_gone_and_its_number_is_not_given_again() {
+fn a_batch_that_was_cut_off_stays_gone_and_its_number_is_not_reused() {
     let disk = SimDisk::new("state");
     let states = five_batches(&disk);
     let (at, header) = *frames(&disk).last().unwrap();

@@ -1,12 +1,12 @@
-//! The file as it grows ahead of what is written, and as it is written anew.
+//! Tests of preallocating and rewriting the log file.
 
 use super::crash::check;
 use super::*;
 use crate::storage::journal::{FRAME_ENTRIES_BYTES, GROW_BYTES};
 use crate::storage::sim_disk::Faults;
 
-/// Appends that use up what was grown within a few calls, or do not fit into it at all; now and
-/// then a snapshot and a compaction.
+/// Generates appends that use up the preallocated space within a few calls, or exceed it, and an
+/// occasional snapshot or compaction.
 fn large_call(model: &Model, rng: &mut StdRng) -> Call {
     match model.random_call(rng) {
         Call::Append(batch) if batch.snapshot.is_none() => {
@@ -37,7 +37,7 @@ fn growth_survives_any_cut() {
 }
 
 #[test]
-fn batches_larger_than_what_is_grown_are_found_again() {
+fn batches_larger_than_the_preallocated_space_are_recovered() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
@@ -48,7 +48,8 @@ fn batches_larger_than_what_is_grown_are_found_again() {
         log.append(&batch(Some((1, 1)), vec![one.clone()])).unwrap();
     }
     log.append(&batch(Some((1, 1)), together.to_vec())).unwrap();
-    // Read as it was appended, then as it was written anew, in several frames.
+    // The first load reads the file as it was appended. Later ones read it as it was rewritten, in
+    // several frames.
     assert!(entries.iter().map(|entry| entry.data.len()).sum::<usize>() > 2 * FRAME_ENTRIES_BYTES);
     for _ in 0..3 {
         assert_eq!(found(&disk).unwrap().unwrap().entries, entries);
@@ -70,7 +71,7 @@ fn most_appends_do_not_change_the_length_of_the_file() {
 }
 
 #[test]
-fn what_gathers_without_compactions_is_cleared_away() {
+fn obsolete_data_is_dropped_even_without_compactions() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
@@ -83,10 +84,10 @@ fn what_gathers_without_compactions_is_cleared_away() {
     assert_eq!((found.hard_state.term, found.last()), (1999, 1));
 }
 
-/// Without room for another file the present one grows, and is not tried to be written anew each
-/// time.
+/// If no new file can be written, the current one grows, and the rewrite is not retried at every
+/// append.
 #[test]
-fn what_cannot_be_cleared_away_waits() {
+fn a_failed_rewrite_is_retried_later() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
@@ -105,7 +106,7 @@ fn what_cannot_be_cleared_away_waits() {
 }
 
 #[test]
-fn a_compaction_gives_the_room_back() {
+fn a_compaction_shrinks_the_file() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
@@ -119,7 +120,7 @@ fn a_compaction_gives_the_room_back() {
 }
 
 #[test]
-fn a_disk_without_room_to_grow_says_so() {
+fn a_full_disk_is_reported_when_the_file_must_grow() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();

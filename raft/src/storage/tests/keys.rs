@@ -1,4 +1,4 @@
-//! Keys that change while the log runs, and keys that are wrong.
+//! Tests of key rotation and of wrong keys.
 
 use super::*;
 use crate::KeyId;
@@ -12,7 +12,7 @@ pub fn rotated(new: u8, old: u8) -> Keyring {
 }
 
 #[test]
-fn the_wrong_key_is_told_which_one_is_needed() {
+fn loading_with_the_wrong_key_names_the_needed_key() {
     let disk = SimDisk::new("state");
     with_history(&disk, 1, 10);
     let error = log_with(&disk, &ring(2)).load().unwrap_err();
@@ -39,7 +39,7 @@ fn the_old_key_is_in_use_until_a_snapshot_and_a_compaction() {
     assert_eq!(log.keys_in_use(), [id(1), id(2)].into());
     log.append(&batch(Some((1, 9)), vec![entry(9, 1, 50)])).unwrap();
 
-    // Restarted half-way: both keys are needed and both are there.
+    // After a restart in the middle of the rotation, both keys are still in use.
     drop(log);
     let mut log = log_with(&disk, &rotated(2, 1));
     assert_eq!(log.load().unwrap().unwrap().entries.len(), 9);
@@ -61,7 +61,7 @@ fn the_old_key_is_in_use_until_a_snapshot_and_a_compaction() {
 fn a_rotation_that_a_crash_cuts_short_is_finished_at_the_next_start() {
     let disk = SimDisk::new("state");
     let model = with_history(&disk, 4, 20);
-    // The keys were stored by their owner, then the machine went down before the log heard of them.
+    // The new keyring was stored, but the machine went down before the log was told of it.
     let mut log = log_with(&disk, &rotated(2, 1));
     log.load().unwrap().unwrap();
     let last = model.last();
@@ -73,7 +73,7 @@ fn a_rotation_that_a_crash_cuts_short_is_finished_at_the_next_start() {
 }
 
 #[test]
-fn a_batch_under_a_key_that_is_not_at_hand_is_not_cut_off() {
+fn a_batch_under_an_unknown_key_is_not_cut_off() {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
     log.create(&identity()).unwrap();
@@ -81,7 +81,7 @@ fn a_batch_under_a_key_that_is_not_at_hand_is_not_cut_off() {
     log.rotate(rotated(2, 1)).unwrap();
     log.append(&batch(Some((1, 2)), vec![entry(2, 1, 50)])).unwrap();
     drop(log);
-    // The old ring opens the beginning of the file, and its witness not at all.
+    // The old keyring decrypts the beginning of the file, but not the witness.
     let error = log_on(&disk).load().unwrap_err();
     assert!(matches!(error, StorageError::UnknownKey { key, .. } if key == id(2)), "{error}");
     let mut log = log_with(&disk, &rotated(2, 1));

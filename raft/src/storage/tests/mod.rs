@@ -1,5 +1,5 @@
-//! The log over a disk that misbehaves. A [`Model`] holds what a correct log would hold; scripts of
-//! random calls run against both, and whatever was acknowledged must be found again.
+//! Tests of the log on a faulty disk. A [`Model`] holds what a correct log would hold. Random
+//! sequences of calls run against both, and everything that was acknowledged must be recovered.
 
 mod basics;
 mod crash;
@@ -23,7 +23,7 @@ use crate::{
     Recovered, Snapshot, SnapshotMeta, StageError, StorageError,
 };
 
-/// In every payload; must never be seen on the disk.
+/// Part of every payload. It must never appear on the disk in plain text.
 pub const SECRET: &[u8] = b"correct horse battery staple";
 
 pub fn ring(byte: u8) -> Keyring {
@@ -35,7 +35,7 @@ pub fn log_on(disk: &SimDisk) -> FileLog {
 }
 
 pub fn log_with(disk: &SimDisk, ring: &Keyring) -> FileLog {
-    // So little that random histories meet it.
+    // Small enough that random histories reach it.
     let config = FileLogConfig { garbage_bytes_max: 32 << 10, ..FileLogConfig::default() };
     FileLog::new(Arc::new(disk.clone()), ring, config)
 }
@@ -67,7 +67,7 @@ pub fn batch(hard_state: Option<(u64, u64)>, entries: Vec<Entry>) -> Batch {
     Batch { snapshot: None, hard_state, entries }
 }
 
-/// What a log should hold.
+/// The expected contents of a log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Model {
     pub identity: Identity,
@@ -77,7 +77,7 @@ pub struct Model {
     pub snapshot: Option<Snapshot>,
 }
 
-/// A call of the log, made up so that it is allowed.
+/// A generated, valid call to the log.
 #[derive(Clone, Debug)]
 pub enum Call {
     Append(Batch),
@@ -96,7 +96,8 @@ impl Model {
         }
     }
 
-    /// As it can be found again: an empty log says where it begins only through the snapshot.
+    /// Returns the model as a restart would recover it: a log without entries reveals its start
+    /// only through the snapshot.
     pub fn normalized(mut self) -> Self {
         if self.entries.is_empty()
             && let Some(snapshot) = &self.snapshot
@@ -204,7 +205,7 @@ pub fn run(log: &mut FileLog, call: &Call) -> Result<(), StorageError> {
     }
 }
 
-/// Stages and saves a snapshot. `false`: there was no room for it.
+/// Stages and saves a snapshot. Returns `false` if it did not fit on the disk, or was discarded.
 pub fn save(log: &mut FileLog, snapshot: &Snapshot) -> Result<bool, StorageError> {
     let Snapshot { meta, data } = snapshot.clone();
     match log.snapshot_stage().stage(meta, data.into()) {
@@ -212,7 +213,7 @@ pub fn save(log: &mut FileLog, snapshot: &Snapshot) -> Result<bool, StorageError
         Err(StageError::Storage(error)) => Err(error),
         Err(StageError::Contents(error)) => {
             let text = format!("{error:?}");
-            // Nothing else can be written any more either.
+            // After a power failure nothing else can be written either.
             if text.contains("the power is out") {
                 return Err(StorageError::Io { action: text, source: std::io::Error::other("") });
             }
@@ -222,7 +223,7 @@ pub fn save(log: &mut FileLog, snapshot: &Snapshot) -> Result<bool, StorageError
     }
 }
 
-/// A log with a history of `calls` random calls, and what it should hold.
+/// Writes a log with `calls` random calls, and returns its expected contents.
 pub fn with_history(disk: &SimDisk, seed: u64, calls: usize) -> Model {
     let mut rng = StdRng::seed_from_u64(seed);
     let (mut log, mut model) = (log_on(disk), Model::new());
@@ -236,7 +237,7 @@ pub fn with_history(disk: &SimDisk, seed: u64, calls: usize) -> Model {
     model
 }
 
-/// What is found on a disk.
+/// Loads the log from a disk, and returns its contents.
 pub fn found(disk: &SimDisk) -> Result<Option<Model>, StorageError> {
     log_on(disk).load().map(|recovered| recovered.map(Model::from))
 }

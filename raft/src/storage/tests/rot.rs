@@ -1,8 +1,9 @@
-//! Flipped bytes: in every file, harmless or named, never a panic and never other data.
+//! Tests of bit rot. A flipped bit in any file is harmless or reported; it never causes a panic or
+//! different data.
 
 use super::*;
 
-/// A small state with a compacted log, two snapshots and a tail.
+/// Writes a small folder with a compacted log, two snapshots and one entry after them.
 fn small_state() -> (SimDisk, Model) {
     let disk = SimDisk::new("state");
     let mut log = log_on(&disk);
@@ -25,14 +26,14 @@ fn small_state() -> (SimDisk, Model) {
     (disk, model)
 }
 
-/// Flips one bit of every `step`-th byte of `name` and says how many flips were harmless and how
-/// many were named.
+/// Flips one bit in every `step`-th byte of `name`, one at a time. Returns how many flips were
+/// harmless and how many were detected.
 fn flip_all(name: &str, step: usize) -> (usize, usize) {
     let (disk, _) = small_state();
     flip(name, (0..disk.contents(name).unwrap().len()).step_by(step))
 }
 
-/// The bytes of the pages of the log that were ever written.
+/// Returns the offsets of all bytes in those pages of the log that are not all zeros.
 fn written_bytes_of_log() -> impl Iterator<Item = usize> {
     let contents = small_state().0.contents("log").unwrap();
     (0..contents.len()).filter(move |at| {
@@ -53,7 +54,7 @@ fn flip_bits(name: &str, bits: impl Iterator<Item = (usize, u8)>) -> (usize, usi
         rotten.flip(name, at as u64, mask);
         match found(&rotten) {
             Ok(Some(found)) => {
-                // When the newest snapshot is the victim the older one and the log may stand in.
+                // If the newest snapshot is corrupt, the older one and the log may replace it.
                 let newest_gone = found.snapshot.as_ref().is_some_and(|s| s.meta.index == 4);
                 let expected = if newest_gone {
                     assert!(name.starts_with("snapshot-"), "{name} at {at}");
@@ -76,7 +77,7 @@ fn flip_bits(name: &str, bits: impl Iterator<Item = (usize, u8)>) -> (usize, usi
 }
 
 #[test]
-fn every_byte_of_a_snapshot_matters() {
+fn every_flipped_byte_of_the_newest_snapshot_is_detected() {
     let (disk, _) = small_state();
     let newest = disk.list_snapshots().pop().unwrap();
     let (harmless, named) = flip_all(&newest, 1);
@@ -85,25 +86,25 @@ fn every_byte_of_a_snapshot_matters() {
 }
 
 #[test]
-fn a_flip_in_an_older_snapshot_waits_until_it_is_needed() {
+fn a_flip_in_an_unneeded_older_snapshot_is_harmless() {
     let (disk, _) = small_state();
     let oldest = disk.list_snapshots().remove(0);
     assert_eq!(flip_all(&oldest, 37).1, 0);
 }
 
 #[test]
-fn every_byte_of_the_format_matters() {
+fn every_flipped_byte_of_the_format_file_is_detected() {
     assert_eq!(flip_all("format", 1).0, 0);
 }
 
 #[test]
-fn the_witness_can_do_no_harm() {
+fn a_flip_in_the_witness_is_harmless() {
     assert_eq!(flip_all("witness", 1).1, 0);
 }
 
 #[test]
-fn flips_in_the_log_are_harmless_or_named() {
-    // Primes, so that all offsets within pages are met in the end.
+fn flips_in_the_log_are_harmless_or_reported() {
+    // The steps are primes, so that the flips hit different offsets in each page.
     let (harmless, named) = flip("log", written_bytes_of_log().step_by(7));
     assert!(harmless > 0 && named > 0, "{harmless} {named}");
     flip_all("log", 4099);
@@ -119,7 +120,7 @@ fn every_written_byte_of_the_log() {
 }
 
 #[test]
-fn the_header_of_the_log_byte_by_byte() {
+fn flips_in_the_first_sector_of_the_log_are_harmless_or_reported() {
     let (disk, model) = small_state();
     for at in 0..512 {
         for mask in [0x01, 0xff] {
@@ -158,7 +159,7 @@ fn flips_while_running_never_give_other_data() {
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn the_error_names_a_missing_file() {
     let (disk, _) = small_state();
     for name in ["log", "format"] {
         let broken = disk.copy();

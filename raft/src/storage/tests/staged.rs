@@ -1,4 +1,4 @@
-//! Snapshots that are written while the log goes on.
+//! Tests of snapshots that are staged while the log continues.
 
 use super::keys::{id, rotated};
 use super::*;
@@ -18,7 +18,7 @@ fn staged(log: &FileLog, snapshot: &Snapshot) -> StagedSnapshot {
 }
 
 #[test]
-fn the_log_goes_on_meanwhile_and_the_snapshot_counts_once_it_is_saved() {
+fn a_staged_snapshot_is_valid_only_once_it_is_saved() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let first = snapshot(5, 1, 3 << 20);
@@ -28,7 +28,7 @@ fn the_log_goes_on_meanwhile_and_the_snapshot_counts_once_it_is_saved() {
     log.append(&batch(Some((1, 10)), vec![entry(10, 1, 9)])).unwrap();
     assert_eq!(log.read_snapshot().unwrap(), Some(first.clone()));
 
-    // Whoever stops here has the older one, and nothing lies around.
+    // A restart at this point loads the older snapshot, and leaves no temporary file.
     let before = found(&disk).unwrap().unwrap();
     assert_eq!((before.snapshot, before.entries.len()), (Some(first), 10));
     assert!(disk.list().unwrap().iter().all(|name| !name.ends_with(".new")));
@@ -41,11 +41,11 @@ fn the_log_goes_on_meanwhile_and_the_snapshot_counts_once_it_is_saved() {
 }
 
 #[test]
-fn a_leaders_snapshot_that_comes_in_between_stands() {
+fn a_leaders_snapshot_supersedes_a_staged_one() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let written = staged(&log, &snapshot(9, 1, 50_000));
-    // The same snapshot by its name, and another file.
+    // The leader's snapshot has the same index and term, but different contents.
     let of_leader = snapshot(9, 1, 40_000);
     let batch = Batch { snapshot: Some(of_leader.clone()), ..Batch::default() };
     log.append(&batch).unwrap();
@@ -55,7 +55,7 @@ fn a_leaders_snapshot_that_comes_in_between_stands() {
 }
 
 #[test]
-fn one_under_a_key_that_has_changed_is_thrown_away() {
+fn a_snapshot_staged_before_a_key_rotation_is_discarded() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let written = staged(&log, &snapshot(5, 1, 9));
@@ -68,7 +68,7 @@ fn one_under_a_key_that_has_changed_is_thrown_away() {
 }
 
 #[test]
-fn one_that_is_not_as_long_as_it_said_is_not_written() {
+fn a_snapshot_with_a_wrong_declared_length_is_not_staged() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let stage = log.snapshot_stage();
@@ -82,7 +82,7 @@ fn one_that_is_not_as_long_as_it_said_is_not_written() {
     assert!(matches!(outcome, Err(StageError::Contents(_))), "{outcome:?}");
     assert!(disk.list().unwrap().iter().all(|name| !name.ends_with(".new")));
 
-    // The next one is none the worse for it, whatever its pieces are.
+    // The failures do not affect the next snapshot, which is written in pieces of an odd size.
     let data: Vec<u8> = (0..(5 << 19)).map(|n| n as u8).collect();
     let expected = data.clone();
     let contents = SnapshotContents::new(data.len() as u64, move |out| {
@@ -94,7 +94,7 @@ fn one_that_is_not_as_long_as_it_said_is_not_written() {
 }
 
 #[test]
-fn a_disk_that_fails_is_told_from_contents_that_cannot_be_made() {
+fn a_disk_failure_while_staging_is_a_final_storage_error() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     disk.set_faults(Faults { power_out_at: Some(disk.changes() + 1), ..Faults::default() });
@@ -107,7 +107,7 @@ fn a_disk_that_fails_is_told_from_contents_that_cannot_be_made() {
 }
 
 #[test]
-fn one_that_does_not_fit_on_the_disk_leaves_the_log_as_it_is() {
+fn a_snapshot_that_does_not_fit_on_the_disk_leaves_the_log_usable() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let capacity_bytes = Some(disk.used_bytes() + (1 << 20));
@@ -126,7 +126,7 @@ fn one_that_does_not_fit_on_the_disk_leaves_the_log_as_it_is() {
 
 /// A snapshot and a compaction each need another file; the log does not.
 #[test]
-fn without_another_file_the_log_goes_on_as_it_is() {
+fn the_log_continues_when_no_file_can_be_opened() {
     let disk = SimDisk::new("state");
     let mut log = with_entries(&disk, 9);
     let none = Faults { no_more_files: true, ..Faults::default() };

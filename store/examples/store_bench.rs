@@ -1,8 +1,8 @@
-//! What the store's hot paths cost, in µs of this thread's time: `cargo run --release -p skep-store
+//! Measures the store's hot paths, in µs of this thread's time: `cargo run --release -p skep-store
 //! --example store_bench [tasks]`.
 //!
-//! A leader's writes and a follower's applies are measured apart, each alone on its thread, without
-//! a raft group.
+//! A leader's writes and a follower's applies are measured separately, each alone on its thread,
+//! without a raft group.
 
 use std::{
     sync::{Arc, Mutex},

@@ -63,7 +63,7 @@ pub enum By {
 }
 
 impl By {
-    /// Whether objects of this kind can be queried by this condition.
+    /// Returns whether objects of this kind can be queried by this condition.
     pub fn applies_to(&self, kind: Kind) -> bool {
         match self {
             By::All

@@ -21,7 +21,7 @@ use crate::{
     tables::checked_id,
 };
 
-/// Fields of InternalRaftRequest and StoreAction.
+/// Field numbers of `InternalRaftRequest` and `StoreAction`.
 const REQUEST_ID: u32 = 1;
 const REQUEST_ACTION: u32 = 2;
 const ACTION_KIND: u32 = 1;
@@ -45,7 +45,8 @@ pub(crate) fn encode(id: u64, events: &[Event], lengths: &[usize]) -> Bytes {
     entry.freeze()
 }
 
-/// Bytes that an event adds to an entry, given the encoded length of its object.
+/// Returns the number of bytes that an event adds to an entry, given the encoded length of its
+/// object.
 pub(crate) fn action_room(target_len: usize) -> usize {
     SHORT + delimited(action_len(target_len))
 }
@@ -68,7 +69,7 @@ fn action_kind(action: Action) -> StoreActionKind {
 
 macro_rules! targets {
     ($($Kind:ident $field:ident $Id:ident $tag:literal,)*) => {
-        /// Encoded length of an event's object.
+        /// Returns the encoded length of an event's object.
         pub(crate) fn target_len(event: &Event) -> usize {
             match event {
                 $(Event::$Kind(change) => change.object().map_or(0, |o| o.encoded_len()),)*
@@ -166,7 +167,8 @@ impl<'a> RawAction<'a> {
     }
 }
 
-/// The beginning of an ID, for an error. Each action of the log pays for this copy.
+/// Returns the first 64 characters of an ID, for use in an error. The copy is made for every action
+/// of the log, so it is kept short.
 fn shortened(id: &str) -> String {
     const CHARS_MAX: usize = 64;
     if id.len() <= CHARS_MAX { id.to_owned() } else { id.chars().take(CHARS_MAX).collect() }

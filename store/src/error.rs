@@ -1,7 +1,7 @@
 //! Errors of the store, one enum per operation.
 //!
 //! Peers match on the texts of [`StoreError`], which are SwarmKit's, letter for letter. So the
-//! object is in the fields, not in the text.
+//! affected object is named in the error's fields, not in its text.
 
 use skep_proto::ids::InvalidId;
 
@@ -53,7 +53,7 @@ pub enum UpdateError<E> {
 }
 
 impl<E> UpdateError<E> {
-    /// Whether the write may still be committed.
+    /// Returns whether the write may still be committed.
     pub fn may_commit(&self) -> bool {
         matches!(self, UpdateError::Unknown)
     }
@@ -71,10 +71,10 @@ impl<E> UpdateError<E> {
 /// Why a log entry is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
-    /// It cannot be decoded.
+    /// The entry cannot be decoded.
     #[error("the entry is not an InternalRaftRequest")]
     Malformed(#[from] prost::DecodeError),
-    /// It is compressed and damaged.
+    /// The entry is compressed, and cannot be decompressed.
     #[error("the packed entry cannot be unpacked: {0}")]
     Packed(String),
     /// An action without an object, or with an object of an unknown kind.
@@ -105,10 +105,10 @@ pub enum ApplyError {
 /// Why a snapshot could not be restored. The store is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// It cannot be decoded.
+    /// The snapshot cannot be decoded.
     #[error("the snapshot is not a docker.swarmkit.v1.Snapshot")]
     Malformed(#[from] prost::DecodeError),
-    /// An unsupported version.
+    /// The snapshot has an unsupported format version.
     #[error(
         "the snapshot has version {version}, but only version 0 is known: a newer program wrote it"
     )]

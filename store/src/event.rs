@@ -35,7 +35,7 @@ pub struct Change<T> {
 }
 
 impl<T: Object> Change<T> {
-    /// The type of the change.
+    /// Returns the type of the change.
     pub fn action(&self) -> Action {
         match (&self.old, &self.new) {
             (None, _) => Action::Create,
@@ -44,7 +44,7 @@ impl<T: Object> Change<T> {
         }
     }
 
-    /// The current object, or the last state of a removed one.
+    /// Returns the object after the change, or the last state of a removed one.
     pub fn object(&self) -> Option<&Arc<T>> {
         self.new.as_ref().or(self.old.as_ref())
     }
@@ -63,23 +63,23 @@ macro_rules! event {
         }
 
         impl Event {
-            /// The kind of the object.
+            /// Returns the kind of the changed object.
             pub fn kind(&self) -> Kind {
                 match self { $(Event::$Kind(_) => Kind::$Kind,)* }
             }
 
-            /// The type of the change.
+            /// Returns the type of the change.
             pub fn action(&self) -> Action {
                 match self { $(Event::$Kind(change) => change.action(),)* }
             }
 
-            /// The ID.
+            /// Returns the ID of the changed object.
             pub fn id(&self) -> Id {
                 match self { $(Event::$Kind(change) => change.id,)* }
             }
 
-            /// Whether the condition matches the current object, or the last state of a removed
-            /// one.
+            /// Returns whether the condition matches the object after the change, or the last state
+            /// of a removed one.
             pub fn matches(&self, by: &By) -> bool {
                 match self { $(Event::$Kind(change) => change.matches(by),)* }
             }

@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 
 use crate::key::Key;
 
-/// Most objects have few keys in an index with several keys per object (networks, secrets,
-/// configs).
+/// The keys of one object in an index that allows several (networks, secrets, configs). Most
+/// objects have few, so they are stored inline.
 pub type Keys = SmallVec<[Key; 4]>;
 
 /// The ids found by an index, in the order of its keys. May contain duplicates.
@@ -27,7 +27,7 @@ impl<K: Ord + Copy> Default for Index<K> {
 }
 
 impl<K: Ord + Copy> Index<K> {
-    /// Updates an object with at most one key.
+    /// Updates the index for a changed object that has at most one key.
     pub fn follow<T>(
         &mut self,
         id: Id,
@@ -47,19 +47,19 @@ impl<K: Ord + Copy> Index<K> {
         }
     }
 
-    /// The ids between two keys, inclusive.
+    /// Returns the ids whose key is between `first` and `last`, inclusive.
     pub fn between(&self, first: K, last: K) -> impl Iterator<Item = Id> + '_ {
         self.entries.range((first, Id::MIN)..=(last, Id::MAX)).map(|&(_, id)| id)
     }
 
-    /// The ids with this key.
+    /// Returns the ids with this key.
     pub fn with(&self, key: K) -> impl Iterator<Item = Id> + '_ {
         self.between(key, key)
     }
 }
 
 impl Index<Key> {
-    /// Updates an object with any number of keys.
+    /// Updates the index for a changed object that has any number of keys.
     pub fn follow_many<T>(
         &mut self,
         id: Id,
@@ -84,7 +84,7 @@ impl Index<Key> {
         }
     }
 
-    /// The ids whose text may begin with this prefix.
+    /// Returns the ids whose indexed text may begin with this prefix. There can be false positives.
     pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = Id> + '_ {
         let (first, last) = Key::prefix(prefix);
         self.between(first, last)
@@ -100,7 +100,7 @@ pub struct GroupIndex {
 }
 
 impl GroupIndex {
-    /// Updates an object's keys.
+    /// Updates the counts for a changed object.
     pub fn follow<T>(
         &mut self,
         old: Option<&T>,
@@ -129,18 +129,19 @@ impl GroupIndex {
         }
     }
 
-    /// Groups that have an object with a key in this range, inclusive. May contain duplicates.
+    /// Returns the groups that have an object with a key in this range, inclusive. May contain
+    /// duplicates.
     fn between(&self, first: Key, last: Key) -> impl Iterator<Item = Key> + '_ {
         let range = (first, Key::FIRST)..=(last, Key::LAST);
         self.counts.range(range).map(|(&(_, group), _)| group)
     }
 
-    /// Groups that have an object with this key.
+    /// Returns the groups that have an object with this key.
     pub fn with(&self, key: Key) -> impl Iterator<Item = Key> + '_ {
         self.between(key, key)
     }
 
-    /// Groups that have an object whose text may begin with this prefix.
+    /// Returns the groups that have an object whose indexed text may begin with this prefix.
     pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = Key> + '_ {
         let (first, last) = Key::prefix(prefix);
         self.between(first, last)

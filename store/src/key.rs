@@ -38,7 +38,7 @@ impl Key {
     /// Upper bound of all keys.
     pub const LAST: Key = Key([u8::MAX; SIZE]);
 
-    /// The key of exactly this text.
+    /// Returns the case-sensitive key of a text.
     pub fn exact(text: &str) -> Key {
         Key::of_bytes(text.as_bytes())
     }
@@ -56,11 +56,12 @@ impl Key {
         Key(bytes)
     }
 
-    /// The key of the text in lower case, as names are compared.
+    /// Returns the key of the text in lower case, because names are compared ignoring case.
     pub fn lower(text: &str) -> Key {
         if text.len() <= WHOLE_MAX && text.is_ascii() {
             let mut key = Key::exact(text);
-            // The length in the last byte is below all letters, and 32 bytes are one vector.
+            // Converting all 32 bytes is one vector operation. It leaves the length in the last
+            // byte unchanged, because that is below all letters.
             key.0.make_ascii_lowercase();
             key
         } else {
@@ -68,12 +69,12 @@ impl Key {
         }
     }
 
-    /// The key of an id.
+    /// Returns the key of an id.
     pub fn id(id: Id) -> Key {
         Key::of_bytes(id.as_bytes())
     }
 
-    /// The first and last possible key of text with this prefix.
+    /// Returns the first and last possible key of a text with this prefix.
     pub fn prefix(prefix: &str) -> (Key, Key) {
         let head = &prefix.as_bytes()[..prefix.len().min(HEAD)];
         let (mut first, mut last) = ([0; SIZE], [u8::MAX; SIZE]);
@@ -83,7 +84,7 @@ impl Key {
     }
 }
 
-/// 64-bit FNV-1a. A collision costs one comparison.
+/// Computes the 64-bit FNV-1a hash. A collision only costs one extra comparison.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes
         .iter()
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_text_is_told_apart_and_stays_within_its_prefix() {
+    fn long_texts_get_distinct_keys_within_the_range_of_their_prefix() {
         let common = "a-name-that-is-much-longer-than-a-key";
         let (one, two) = (format!("{common}-1"), format!("{common}-2"));
         assert_ne!(Key::exact(&one), Key::exact(&two));
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_text_is_told_apart_from_padding() {
+    fn texts_that_differ_only_in_length_get_distinct_keys() {
         assert_ne!(Key::exact("a"), Key::exact("a\0"));
         assert_ne!(Key::exact(&"x".repeat(31)), Key::exact(&"x".repeat(32)));
     }

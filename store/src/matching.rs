@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::{By, Object};
 
-/// Whether the object matches the condition.
+/// Returns whether the object matches the condition.
 pub(crate) fn matches<T: Object>(object: &T, by: &By) -> bool {
     let indices = || object.annotations().map_or(&[][..], |a| &a.indices);
     match by {
@@ -24,7 +24,7 @@ pub(crate) fn matches<T: Object>(object: &T, by: &By) -> bool {
     }
 }
 
-/// Lower case, without a copy if the text already is.
+/// Converts the text to lower case, without a copy if it is lower-case ASCII already.
 fn lower(text: &str) -> Cow<'_, str> {
     if text.bytes().all(|b| b.is_ascii() && !b.is_ascii_uppercase()) {
         Cow::Borrowed(text)

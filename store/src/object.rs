@@ -57,7 +57,7 @@ impl Kind {
         Kind::Volume,
     ];
 
-    /// The kind's name in lower case, as in the watch API.
+    /// Returns the kind's name in lower case, as in the watch API.
     pub fn as_str(self) -> &'static str {
         match self {
             Kind::Node => "node",
@@ -84,24 +84,25 @@ impl fmt::Display for Kind {
 pub trait Object: sealed::Row {
     /// The id type of this kind.
     type Id: Copy + Ord + fmt::Display + Into<Id> + From<Id> + Send + Sync + 'static;
-    /// This kind.
+    /// The kind of this object type.
     const KIND: Kind;
 
-    /// The id in the message; not necessarily valid.
+    /// Returns the id in the message, which is not necessarily valid.
     fn id(&self) -> &str;
-    /// Version and timestamps.
+    /// Returns the version and timestamps.
     fn meta(&self) -> Option<&swarmkit::Meta>;
     /// Sets version and timestamps.
     fn set_meta(&mut self, meta: swarmkit::Meta);
-    /// Name, labels and custom index entries, as set by the user.
+    /// Returns the name, labels and custom index entries, as set by the user.
     fn annotations(&self) -> Option<&swarmkit::Annotations>;
-    /// The name by which it is found, in its original case; `None` if it has none yet.
+    /// Returns the name by which queries find the object, in its original case, or `None` if it has
+    /// none yet.
     fn name(&self) -> Option<Cow<'_, str>>;
-    /// Whether the object matches the condition.
+    /// Returns whether the object matches the condition.
     fn matches(&self, by: &By) -> bool {
         crate::matching::matches(self, by)
     }
-    /// The change as an event of this kind.
+    /// Wraps a change in the event variant of this kind.
     fn event(change: Change<Self>) -> Event;
 }
 
@@ -119,13 +120,13 @@ pub(crate) mod sealed {
         prost::Message + Clone + PartialEq + Default + Send + Sync + Sized + 'static
     {
         type Indexes: IndexSet<Self>;
-        /// Names are unique within the table.
+        /// Whether names must be unique within the table.
         const UNIQUE_NAME: bool;
 
         fn table(tables: &Tables) -> &Table<Self>
         where
             Self: Object;
-        /// Copies the table first if a view still shares it.
+        /// Returns the table of this kind for writing. Copies it first if a view still shares it.
         fn table_mut(tables: &mut Tables) -> &mut Table<Self>
         where
             Self: Object;
@@ -152,15 +153,16 @@ pub(crate) mod sealed {
     pub trait IndexSet<T>: Clone + Default + Send + Sync {
         /// Updates the indexes for a changed object. Indexes with unchanged keys are not touched.
         fn replace(&mut self, id: Id, old: Option<&T>, new: Option<&T>);
-        /// Whether all objects must be tested, because no index would be worth its cost.
+        /// Returns whether a query must test all objects, because no index would be worth its cost.
         fn scans_all(_: &By) -> bool {
             false
         }
-        /// Whether all candidates match, so that they need no test.
+        /// Returns whether all candidates of a query match, so that they need no test.
         fn is_exact(_: &By) -> bool {
             false
         }
-        /// The ids of all matching objects, and possibly others. `None` if no index helps.
+        /// Returns the ids of all matching objects, and possibly others. Returns `None` if no index
+        /// covers the condition.
         fn candidates(&self, by: &By) -> Option<Ids<'_>>;
     }
 }

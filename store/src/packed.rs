@@ -3,7 +3,7 @@
 //! A packed entry is `0 ‖ length of the entry (4, little-endian) ‖ the entry as an LZ4 block`. An
 //! InternalRaftRequest never begins with 0, because no field has that number, so the two are
 //! distinguishable. SwarmKit's managers cannot read packed entries: send them [`plain_entry`]. The
-//! leader packs none while its [`Proposer`](crate::Proposer) says so.
+//! leader packs entries only while its [`Proposer`](crate::Proposer) allows it.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ const PACK_BYTES_MIN: usize = 1024;
 /// Maximum buffer size to keep for the next entry.
 const BUFFER_KEPT_BYTES: usize = 512 * 1024;
 
-/// Whether the entry is worth packing.
+/// Returns whether the entry is large enough to be worth packing.
 pub(crate) fn is_large(entry: &[u8]) -> bool {
     entry.len() >= PACK_BYTES_MIN
 }
@@ -46,7 +46,7 @@ pub(crate) fn pack(entry: Bytes, buffer: &mut Vec<u8>) -> Bytes {
     packed
 }
 
-/// The entry in SwarmKit's format: unpacked if necessary.
+/// Returns the entry in SwarmKit's format, unpacking it if necessary.
 ///
 /// # Errors
 /// The entry is packed and damaged.
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_alike_takes_little_room_and_what_is_small_or_random_stays_as_it_is() {
+    fn repetitive_entries_shrink_and_small_or_random_ones_stay_unpacked() {
         let alike = b"\x08\x07the same again".repeat(200);
         let small = packed(&alike);
         assert!(small.len() < alike.len() / 10, "{}", small.len());
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_room_serves_entries_of_all_sizes() {
+    fn the_buffer_is_reused_for_entries_of_all_sizes_and_stays_bounded() {
         let mut buffer = Vec::new();
         for times in [100, 100_000, 3_000, 200, 50_000] {
             let entry = b"\x08\x07many a change".repeat(times);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_tampered_with_is_an_error() {
+    fn a_damaged_packed_entry_is_an_error() {
         let entry = b"\x08\x07the same again".repeat(200);
         let whole = packed(&entry);
         for cut in 1..whole.len() {
@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn unpacking_arbitrary_bytes_does_not_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Some(first) = bytes.first_mut() {
                 *first = MARK;
             }

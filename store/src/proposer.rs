@@ -30,8 +30,8 @@ pub trait Proposer: Send + Sync + 'static {
     /// Queues an entry. Called with the store's lock held: must not block or call the store.
     fn propose(&self, epoch: u64, ticket: u64, entry: Bytes) -> Result<(), Refusal>;
 
-    /// Whether all readers of the log from here on support packed entries, according to the
-    /// cluster's objects.
+    /// Returns whether entries may be packed: according to the cluster's objects, all readers of
+    /// the log from here on support that.
     fn packs(&self, _: &Tables) -> bool {
         false
     }

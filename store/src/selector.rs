@@ -40,7 +40,7 @@ pub struct Select {
 }
 
 impl Select {
-    /// Every event of a kind.
+    /// Selects every event of a kind.
     pub fn kind(kind: Kind) -> Select {
         Select { kind, actions: Action::ALL.to_vec(), filters: Vec::new() }
     }
@@ -59,7 +59,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// Events that any of these selects.
+    /// Selects the events that any of these entries selects.
     pub fn any(entries: impl IntoIterator<Item = Select>) -> Selector {
         let entries: Vec<Select> = entries.into_iter().collect();
         let mask = entries.iter().fold(Mask::default(), |mask, e| mask.or(e.mask()));
@@ -67,17 +67,17 @@ impl Selector {
         Selector { entries, mask, filtered }
     }
 
-    /// Every event of these kinds.
+    /// Selects every event of these kinds.
     pub fn kinds(kinds: &[Kind]) -> Selector {
         Selector::any(kinds.iter().copied().map(Select::kind))
     }
 
-    /// Every event.
+    /// Selects every event.
     pub fn all() -> Selector {
         Selector::kinds(&Kind::ALL)
     }
 
-    /// Whether the event is selected.
+    /// Returns whether the event is selected.
     pub fn selects(&self, event: &Event) -> bool {
         let mask = Mask::of(event.kind(), event.action());
         mask.meets(self.mask)
@@ -87,7 +87,7 @@ impl Selector {
                 }))
     }
 
-    /// The selected part of a commit, if any. Shares the commit if all of it is selected.
+    /// Returns the selected part of a commit, if any. Shares the commit if all of it is selected.
     pub(crate) fn of_commit(&self, mask: Mask, commit: &Arc<Commit>) -> Option<Arc<Commit>> {
         if !mask.meets(self.mask) {
             return None;

@@ -21,7 +21,7 @@ use crate::{
     object::for_each_kind, tables::checked_id,
 };
 
-/// Fields of Snapshot. The version is 0, which is not encoded.
+/// Field numbers of `Snapshot`. Its version is 0, which is not encoded.
 pub(crate) const MEMBERSHIP: u32 = 2;
 pub(crate) const STORE: u32 = 3;
 /// Length of a field key below 16.
@@ -38,12 +38,12 @@ impl StoreSnapshotCapture {
         StoreSnapshotCapture { view }
     }
 
-    /// Index of the last included log entry.
+    /// Returns the index of the last included log entry.
     pub fn index(&self) -> u64 {
         self.view.version()
     }
 
-    /// The objects.
+    /// Returns the captured objects.
     pub fn view(&self) -> &View {
         &self.view
     }
@@ -79,7 +79,7 @@ pub struct MeasuredSnapshot {
 }
 
 impl MeasuredSnapshot {
-    /// Length of the snapshot.
+    /// Returns the length of the encoded snapshot in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes as u64
     }
@@ -123,7 +123,7 @@ pub fn with_membership(
     }
 }
 
-/// Write size: much larger than an object, and little memory.
+/// Size of each write: much larger than an object, but still little memory.
 const PIECE_BYTES: usize = 64 * 1024;
 
 struct Pieces<'a> {
@@ -168,7 +168,8 @@ fn encode_table<T: Object>(
     Ok(())
 }
 
-/// A row per table, in the order of the fields of StoreSnapshot.
+/// Generates the functions that measure, encode and rebuild all tables. Takes a row per table, in
+/// the order of the fields of `StoreSnapshot`.
 macro_rules! snapshot_tables {
     ($($Kind:ident $field:ident $tag:literal,)*) => {
         fn measure_store(tables: &Tables, lengths: &mut Vec<usize>) -> usize {
@@ -209,8 +210,8 @@ snapshot_tables! {
 }
 
 impl Tables {
-    /// Tables with these objects, outside of any store. For clients that run the code of managers
-    /// on what they have listed.
+    /// Builds tables with these objects, outside of any store. Clients use this to run the
+    /// managers' code on objects that they have listed.
     pub fn from_objects(objects: StoreSnapshot) -> Result<Tables, RestoreError> {
         build(objects, &Tables::default())
     }

@@ -13,12 +13,12 @@ use crate::{
     snapshot::{MEMBERSHIP, STORE},
 };
 
-/// Fields of StoreSnapshot.
+/// Field numbers of `StoreSnapshot`.
 const NODES: u32 = 1;
 const CLUSTERS: u32 = 5;
 
-/// The cluster object in an encoded snapshot, and the members of its raft group. `None` without a
-/// cluster.
+/// Returns the cluster object in an encoded snapshot, and the members of its raft group. Returns
+/// `None` if the snapshot has no cluster.
 ///
 /// # Errors
 /// `payload` is not a `Snapshot`.
@@ -52,7 +52,7 @@ pub fn with_cluster(
     cluster: &Cluster,
     node: &Node,
 ) -> Result<Bytes, RestoreError> {
-    // Everything but the cluster, in a few long pieces.
+    // Collect everything but the membership and the clusters, as a few long slices of `payload`.
     let (mut others, mut objects) = (Vec::new(), Vec::new());
     let mut rest = payload;
     loop {
@@ -64,12 +64,14 @@ pub fn with_cluster(
             Some(_) => others.push(&before[..before.len() - rest.len()]),
         }
     }
+
     let kept: usize = objects.iter().map(|piece| piece.len()).sum();
     let store_len =
         kept + message::encoded_len(CLUSTERS, cluster) + message::encoded_len(NODES, node);
     let other_len: usize = others.iter().map(|piece| piece.len()).sum();
     let heads = 1 + encoded_len_varint(store_len as u64);
     let len = other_len + message::encoded_len(MEMBERSHIP, membership) + heads + store_len;
+
     let mut bytes = Vec::with_capacity(len);
     others.iter().for_each(|piece| bytes.extend_from_slice(piece));
     message::encode(MEMBERSHIP, membership, &mut bytes);
@@ -81,7 +83,7 @@ pub fn with_cluster(
     Ok(bytes.into())
 }
 
-/// The objects between the clusters.
+/// Returns the slices of an encoded `StoreSnapshot` that remain when its clusters are left out.
 fn without_clusters(objects: &[u8]) -> Result<Vec<&[u8]>, RestoreError> {
     let (mut pieces, mut from) = (Vec::new(), 0);
     let mut rest = objects;
@@ -107,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_cluster_the_members_and_a_node_change() {
+    fn with_cluster_changes_only_the_cluster_the_members_and_one_node() {
         let cluster = |id: &str| Cluster { id: id.into(), ..Cluster::default() };
         let node = |id: &str| Node { id: id.into(), ..Node::default() };
         let members = |raft_id| ClusterSnapshot {
@@ -128,6 +130,7 @@ mod tests {
         };
         let payload = old.encode_to_vec();
         assert_eq!(cluster_in(&payload).unwrap(), Some((cluster("before"), members(1))));
+
         let changed = with_cluster(&payload, &members(2), &cluster("after"), &node("n2")).unwrap();
         let expected = Snapshot {
             membership: Some(members(2)),
@@ -139,6 +142,7 @@ mod tests {
             ..Snapshot::default()
         };
         assert_eq!(Snapshot::decode(changed).unwrap(), expected);
+
         assert_eq!(cluster_in(&[]).unwrap(), None);
         assert!(cluster_in(b"no snapshot").is_err());
     }

@@ -10,7 +10,7 @@ use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::{LogEntry, Proposer, Refusal, Store};
 
-/// More than the store allows in flight.
+/// Capacity of the proposal queue: more than the store allows in flight.
 const QUEUE_MAX: usize = 10_000;
 
 /// A group of one manager. The store leads until this is dropped.

@@ -55,8 +55,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty store that follows. `clock` provides the objects' timestamps, `rng` the ids of log
-    /// entries.
+    /// Creates an empty store in the follower role. `clock` provides the objects' timestamps, `rng`
+    /// the ids of log entries.
     pub fn new(clock: Clock, rng: impl RngCore + Send + 'static) -> Store {
         let committed = Arc::<Committed>::default();
         Store {
@@ -68,23 +68,23 @@ impl Store {
         }
     }
 
-    /// An empty store with the system's clock and random source.
+    /// Creates an empty store with the system's clock and random source.
     pub fn system() -> Store {
         Store::new(Arc::new(SystemTime::now), StdRng::from_os_rng())
     }
 
-    /// The committed state. O(1); waits at most for an entry that is being applied, never for a
-    /// transaction.
+    /// Returns the committed state in O(1). Waits at most for an entry that is being applied, never
+    /// for a transaction.
     pub fn view(&self) -> View {
         self.inner.committed.view()
     }
 
-    /// Whether this store accepts transactions.
+    /// Returns whether this store accepts transactions.
     pub fn leads(&self) -> bool {
         self.inner.writer.lock().leads()
     }
 
-    /// Number of proposals in flight.
+    /// Returns the number of proposals in flight.
     pub fn in_flight(&self) -> usize {
         self.inner.writer.lock().in_flight()
     }
@@ -129,6 +129,7 @@ impl Store {
         items: impl IntoIterator<Item = T>,
         mut each: impl FnMut(&mut Tx, T) -> Result<R, E>,
     ) -> Vec<Result<R, UpdateError<E>>> {
+        // Make all proposals first, so that they are in flight together.
         let mut items = items.into_iter().peekable();
         let mut proposals = Vec::new();
         let mut refused = None;
@@ -149,6 +150,7 @@ impl Store {
                 }
             }
         }
+
         let mut results = Vec::new();
         for (parts, outcome) in proposals {
             let outcome = outcome.wait().await;
@@ -163,15 +165,16 @@ impl Store {
                 (_, ProposalOutcome::Unknown) => Err(UpdateError::Unknown),
             }));
         }
+
         if let Some(why) = refused {
             results.extend(items.map(|_| Err(UpdateError::Refused(why))));
         }
         results
     }
 
-    /// Like [`batch`](Store::batch), but items that are too large for a batch get their own
-    /// proposal, after the others. For objects whose size the caller does not control: the limit
-    /// per object is below that of a proposal.
+    /// Runs a batch like [`batch`](Store::batch), but gives each item that is too large for it its
+    /// own proposal, after the others. Use it for objects whose size the caller does not control:
+    /// the limit per item of a batch is below that of a proposal.
     pub async fn batch_of_any_size<T, R, E>(
         &self,
         items: &[T],
@@ -192,7 +195,7 @@ impl Store {
         (writer.view(), writer.watches.watch(selector))
     }
 
-    /// Resolves when the store has a commit after `version`. Safe to drop.
+    /// Waits until the store has a commit after `version`. Cancel-safe.
     pub async fn changed_since(&self, version: u64) {
         let (view, mut watcher) = self.watch(Selector::all());
         if view.version() == version {
@@ -209,22 +212,22 @@ impl Store {
         writer.watches.watch_from(version, newest, selector)
     }
 
-    /// This manager leads in a new epoch and has applied everything up to its election.
-    /// Transactions are accepted from now on.
+    /// Reports that this manager leads in a new epoch and has applied everything up to its
+    /// election. Transactions are accepted from now on.
     pub fn lead(&self, epoch: u64, commit_index: u64, proposer: Arc<dyn Proposer>) {
         self.inner.writer.lock().lead(epoch, commit_index, proposer);
     }
 
-    /// This manager no longer leads. Callers of transactions in flight are told that the outcome is
-    /// unknown.
+    /// Reports that this manager no longer leads. Callers of transactions in flight are told that
+    /// the outcome is unknown.
     pub fn follow(&self) {
         let notifications = self.inner.writer.lock().follow();
         notifications.deliver();
     }
 
-    /// The proposal with this ticket and all later ones of its epoch will not be committed.
-    /// Transactions are refused until the next [`lead`](Store::lead). A ticket that is not in
-    /// flight is ignored.
+    /// Reports that the proposal with this ticket and all later ones of its epoch will not be
+    /// committed. Transactions are refused until the next [`lead`](Store::lead). A ticket that is
+    /// not in flight is ignored.
     pub fn refused(&self, ticket: u64, why: Refusal) {
         let notifications = self.inner.writer.lock().refused(ticket, why);
         notifications.deliver();
@@ -299,6 +302,7 @@ impl Store {
     ) -> Result<(Vec<Result<R, UpdateError<E>>>, TxOutcome), Refusal> {
         let mut writer = self.inner.writer.lock();
         let mut tx = writer.begin()?;
+
         let mut parts = Vec::new();
         while tx.changes() < BATCH_CHANGES_MAX && tx.bytes() < BATCH_BYTES_MAX {
             let Some(item) = items.next() else { break };
@@ -312,6 +316,7 @@ impl Store {
             }
             parts.push(part);
         }
+
         let outcome = match tx.changes() {
             0 => {
                 writer.abort(tx);
@@ -326,13 +331,14 @@ impl Store {
     }
 }
 
-/// Where a transaction's result comes from.
+/// The source of a transaction's outcome.
 enum TxOutcome {
-    /// From its proposal, which is in flight.
+    /// The transaction was proposed, and gets the outcome of its proposal.
     Proposed(Waiter),
-    /// It wrote nothing, but may have read uncommitted changes.
+    /// The transaction wrote nothing. It waits for the uncommitted changes that it may have read,
+    /// if any.
     Read(Option<Waiter>),
-    /// It was refused at once.
+    /// The transaction was refused at once.
     Refused(Refusal),
 }
 
@@ -344,7 +350,8 @@ impl TxOutcome {
             TxOutcome::Read(None) => ProposalOutcome::Committed,
             TxOutcome::Read(Some(waiter)) => match waiter.await.unwrap_or(ProposalOutcome::Unknown)
             {
-                // It wrote nothing, so nothing can be committed.
+                // The transaction wrote nothing, so its own outcome is certain: nothing is
+                // committed.
                 ProposalOutcome::Unknown => ProposalOutcome::Refused(Refusal::NotLeader),
                 outcome => outcome,
             },

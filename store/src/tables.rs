@@ -54,28 +54,28 @@ macro_rules! tables {
 for_each_kind!(tables);
 
 impl Tables {
-    /// The object with this id.
+    /// Returns the object with this id.
     pub fn get<T: Object>(&self, id: &T::Id) -> Option<&Arc<T>> {
         T::table(self).objects.get(&(*id).into())
     }
 
-    /// The object with this id, given as text.
+    /// Returns the object with this id, given as text. An invalid id finds nothing.
     pub fn get_text<T: Object>(&self, id: &str) -> Option<&Arc<T>> {
         T::table(self).objects.get(&id.parse::<Id>().ok()?)
     }
 
-    /// Number of objects of the kind.
+    /// Returns the number of objects of the kind.
     pub fn count<T: Object>(&self) -> usize {
         T::table(self).objects.len()
     }
 
-    /// All objects of the kind, ordered by id.
+    /// Returns all objects of the kind, ordered by id.
     pub fn all<T: Object>(&self) -> impl Iterator<Item = &Arc<T>> + '_ {
         T::table(self).objects.values()
     }
 
-    /// The matching objects, without duplicates. Ordered by id for `All` and `IdPrefix`, otherwise
-    /// by their index.
+    /// Returns the matching objects, without duplicates. They are ordered by id for `All` and
+    /// `IdPrefix`, otherwise by their index.
     pub fn find<T: Object>(&self, by: By) -> Matches<'_, T> {
         let table = T::table(self);
         match by {
@@ -114,8 +114,8 @@ impl Tables {
         }
     }
 
-    /// The number of matching objects, or `limit` if there are more. One that matches several
-    /// conditions counts for each.
+    /// Counts the matching objects, and stops at `limit`. An object that matches several
+    /// alternatives of an `Or` counts once for each.
     pub fn count_up_to<T: Object>(&self, by: By, limit: usize) -> usize {
         match by {
             By::All => self.count::<T>().min(limit),
@@ -130,7 +130,7 @@ impl Tables {
         }
     }
 
-    /// The first matching object.
+    /// Returns the first matching object.
     pub fn find_one<T: Object>(&self, by: By) -> Option<&Arc<T>> {
         self.find(by).next()
     }
@@ -144,7 +144,7 @@ impl Tables {
         Ok(Change { id, old: None, new: Some(new) })
     }
 
-    /// Adds an object that may be shared.
+    /// Adds an object that is already in an `Arc`, so that other tables can share it.
     pub(crate) fn create_shared<T: Object>(
         &mut self,
         id: Id,

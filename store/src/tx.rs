@@ -87,30 +87,30 @@ impl Tx {
         Ok(self.record(change))
     }
 
-    /// The version of objects written in this transaction.
+    /// Returns the version that objects written in this transaction get.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Identifies the history that this transaction continues. While it stays the same, everything
-    /// written in earlier transactions is still in these tables, unless a later write changed it.
-    /// It changes when anything written was reverted, refused or lost with the leadership. For
-    /// callers that cache what they wrote.
+    /// Returns a number that identifies the history that this transaction continues, for callers
+    /// that cache what they wrote. While it stays the same, everything written in earlier
+    /// transactions is still in these tables, unless a later write changed it. It changes when any
+    /// write was reverted, refused or lost with the leadership.
     pub fn lineage(&self) -> u64 {
         self.lineage
     }
 
-    /// The time of this transaction, used for all objects written in it.
+    /// Returns the time of this transaction, which all objects written in it get.
     pub fn now(&self) -> Timestamp {
         self.now
     }
 
-    /// Number of changes so far.
+    /// Returns the number of changes so far.
     pub fn changes(&self) -> usize {
         self.events.len()
     }
 
-    /// Encoded length of the changes so far.
+    /// Returns the encoded length of the changes so far.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -126,7 +126,8 @@ impl Tx {
         entry::undo(&mut self.tables, undone);
     }
 
-    /// The tables, the events, and the log entry of this transaction with this id.
+    /// Ends the transaction. Returns its tables, its events, and its log entry with this request
+    /// id.
     pub(crate) fn finish(self, id: u64) -> (Tables, Vec<Event>, Bytes) {
         let entry = entry::encode(id, &self.events, &self.lengths);
         (self.tables, self.events, entry)

@@ -29,18 +29,18 @@ struct State {
 }
 
 impl Committed {
-    /// The newest state as an immutable view.
+    /// Returns the newest state as an immutable view.
     pub(crate) fn view(&self) -> View {
         let state = &mut *self.state.lock();
         View(state.cached_view.get_or_insert_with(|| Arc::new(state.newest.clone())).clone())
     }
 
-    /// The version of the newest state.
+    /// Returns the version of the newest state.
     pub(crate) fn version(&self) -> u64 {
         self.state.lock().newest.version
     }
 
-    /// A copy of the newest tables, to continue from.
+    /// Returns a copy of the newest tables, on which a leader can build its head.
     pub(crate) fn tables(&self) -> Tables {
         self.state.lock().newest.tables.clone()
     }
@@ -67,7 +67,7 @@ impl Committed {
 pub struct View(Arc<Version>);
 
 impl View {
-    /// Index of the last included log entry.
+    /// Returns the index of the last included log entry.
     pub fn version(&self) -> u64 {
         self.0.version
     }

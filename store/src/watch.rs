@@ -35,7 +35,7 @@ struct Queue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Each with its size as a log entry.
+    /// The unread commits, each with its size as a log entry.
     commits: VecDeque<(Arc<Commit>, usize)>,
     weight: usize,
     bytes: usize,
@@ -71,7 +71,7 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// The next commit with selected events. Safe to drop: nothing is lost.
+    /// Waits for the next commit with selected events. Cancel-safe: no commit is lost.
     ///
     /// After [`Lagged`] it always returns [`Lagged`].
     pub async fn next(&mut self) -> Result<Arc<Commit>, Lagged> {
@@ -83,7 +83,7 @@ impl Watcher {
         }
     }
 
-    /// The next commit, if one is queued.
+    /// Returns the next commit, if one is queued.
     pub fn try_next(&mut self) -> Result<Option<Arc<Commit>>, Lagged> {
         let mut waiting = self.queue.state.lock();
         if waiting.lagged {

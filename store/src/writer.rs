@@ -43,7 +43,7 @@ impl Notifications {
     pub(crate) fn deliver(self) {
         for (pending, outcome) in self.0 {
             for waiter in pending.waiters {
-                // The caller has dropped its future.
+                // Sending fails only if the caller has dropped its future.
                 let _ = waiter.send(outcome);
             }
         }
@@ -157,6 +157,7 @@ impl Writer {
         self.lineage = tx.lineage();
         let (mut tables, events, entry) = tx.finish(self.rng.next_u64() | REQUEST_ID_HIGH_BIT);
         let bytes = entry.len();
+
         let (epoch, entry) = match self.propose_entry(entry, &tables) {
             Ok(epoch) => epoch,
             Err(why) => {
@@ -167,8 +168,11 @@ impl Writer {
             }
         };
         self.head = Some(tables);
+
         let ticket = self.next_ticket;
         self.next_ticket += 1;
+
+        // Release the reserved capacity beyond the entry's size, but keep at least `room`.
         drop(permit.split(permit.num_permits().saturating_sub(bytes.max(room))));
         let (sender, waiter) = oneshot::channel();
         self.pending.push_back(Pending {
@@ -185,8 +189,8 @@ impl Writer {
     }
 
     /// Proposes an entry under the next ticket. Returns the epoch and the entry as it will be in
-    /// the log. `tables` is the state after the entry: packing is switched on or off by the entry
-    /// that says so.
+    /// the log. `tables` is the state after the entry, so an entry that switches packing on or off
+    /// is already subject to the new setting.
     fn propose_entry(&mut self, entry: Bytes, tables: &Tables) -> Result<(u64, Bytes), Refusal> {
         let leading = self.leading.as_ref().ok_or(Refusal::NotLeader)?;
         if entry.len() > PROPOSAL_BYTES_MAX {
@@ -201,7 +205,8 @@ impl Writer {
         Ok((leading.epoch, entry))
     }
 
-    /// Resolves when everything in the current head is committed; `None` if it already is.
+    /// Returns a waiter that resolves when everything in the current head is committed, or `None`
+    /// if it already is.
     pub(crate) fn settled(&mut self) -> Option<Waiter> {
         let last = self.pending.back_mut()?;
         let (sender, waiter) = oneshot::channel();
@@ -285,7 +290,7 @@ impl Writer {
         (notifications, result)
     }
 
-    /// Returns the changes, and the unpacked size of the entry.
+    /// Applies one committed entry. Returns its changes, and its unpacked size.
     fn apply_one(
         &mut self,
         index: u64,
@@ -296,6 +301,7 @@ impl Writer {
         if data.is_empty() {
             return self.committed.advance(index, |_| Ok((Vec::new(), 0)));
         }
+
         // Entry ids are random, so equal bytes are this same proposal, whatever its ticket says.
         let is_next = self.pending.front().is_some_and(|first| first.entry == data);
         if is_next && let Some(mut first) = self.pending.pop_front() {
@@ -306,6 +312,7 @@ impl Writer {
                 Ok((events, bytes))
             });
         }
+
         if let Some(first) = self.pending.front() {
             tracing::warn!(
                 index,
@@ -316,6 +323,7 @@ impl Writer {
             );
             notifications.0.append(&mut self.follow().0);
         }
+
         // The head does not include this entry.
         self.head = None;
         let entry = packed::unpack(data)?;

@@ -10,7 +10,7 @@ use skep_proto::{
 
 use crate::fields::{Field, next_field};
 
-/// Number of an attachment's network field.
+/// The field number of the network in an attachment.
 const NETWORK: u32 = 1;
 
 /// Replaces networks by equal ones of the object's previous version, or else of another object that
@@ -57,8 +57,8 @@ pub(super) fn decode<'a>(
     encoded.iter().enumerate().map(attachment).collect()
 }
 
-/// Splits an encoded attachment into the rest and the network. `None` if it does not have exactly
-/// one network.
+/// Splits an encoded attachment into its decoded other fields and its still encoded network.
+/// Returns `None` if it does not have exactly one network.
 fn without_network(encoded: &[u8]) -> Result<Option<(NetworkAttachment, &[u8])>, DecodeError> {
     let (mut rest, mut found) = (encoded, None);
     loop {
@@ -76,8 +76,8 @@ fn without_network(encoded: &[u8]) -> Result<Option<(NetworkAttachment, &[u8])>,
     Ok(Some((attachment, network)))
 }
 
-/// Shares equal networks by position. Returns the number of remaining attachments after the first
-/// difference.
+/// Replaces each network of `own` by the one at the same position in `known`, if they are equal.
+/// Returns the number of attachments whose network is not shared.
 fn common(own: &mut [NetworkAttachment], known: &[NetworkAttachment]) -> usize {
     let mut rest = own.len();
     for (own, known) in own.iter_mut().zip(known) {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_of_a_service_hold_one_network_however_they_came() {
+    fn tasks_of_a_service_share_equal_networks_after_creates_and_updates() {
         let mut tables = Tables::default();
         for id in ["a", "b"] {
             tables.create(task(id, "s", &["ingress", "front"])).unwrap();
@@ -130,7 +130,7 @@ mod tests {
         assert!(is_same(&tables, "a", "b"));
         assert!(!is_same(&tables, "a", "c"), "another network");
         assert!(!is_same(&tables, "a", "d"), "nobody looks through all services");
-        // A report of its state comes with a copy of everything.
+        // A status update arrives as a full copy of the task.
         let status = Some(TaskStatus { message: "runs".into(), ..Default::default() });
         let meta = Some(Meta { version: Some(Version { index: 2 }), ..Default::default() });
         let again = Task { status, meta, ..task("d", "t", &["ingress", "front"]) };

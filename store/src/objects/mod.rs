@@ -10,7 +10,7 @@ mod service;
 mod task;
 mod volume;
 
-/// The common part of `Object` and `Row`.
+/// Implements the parts of `Object` and `Row` that all kinds have in common.
 macro_rules! object {
     (
         $Kind:ident, $field:ident, $Id:ident, $tag:literal, unique_name: $unique:literal, indexes: $Indexes:ty,

@@ -14,8 +14,8 @@ use crate::{
     object::sealed::IndexSet,
 };
 
-/// The name from the object's annotations. Without annotations the name is empty, and is unique
-/// like any other.
+/// Returns the name from an object's annotations. Without annotations the name is empty, and must
+/// be unique like any other.
 pub(super) fn annotated(annotations: Option<&Annotations>) -> Option<Cow<'_, str>> {
     Some(Cow::Borrowed(annotations.map_or("", |a| &a.name)))
 }
@@ -61,7 +61,7 @@ impl CustomIndex {
             By::CustomPrefix { key, value_prefix } => {
                 let mut ids: Vec<Id> =
                     self.entries.with_prefix(&custom_text(key, value_prefix)).collect();
-                // Several entries of one object may begin alike.
+                // Several entries of one object may have the same prefix.
                 ids.sort_unstable();
                 ids.dedup();
                 Some(Box::new(ids.into_iter()))

@@ -1,4 +1,5 @@
-//! References in a task spec, for services and tasks.
+//! The networks, secrets, configs and runtime that a task spec refers to. Services and tasks are
+//! indexed by them.
 
 use std::borrow::Cow;
 
@@ -6,7 +7,7 @@ use skep_proto::swarmkit::{NetworkAttachmentConfig, TaskSpec, task_spec::Runtime
 
 use crate::{By, index::Keys, key::Key};
 
-/// The runtime's name, spelled like SwarmKit's; `None` if the spec has none.
+/// Returns the runtime's name as SwarmKit spells it, or `None` if the spec has no runtime.
 fn runtime(spec: Option<&TaskSpec>) -> Option<Cow<'_, str>> {
     Some(match spec?.runtime.as_ref()? {
         Runtime::Attachment(_) => "attachment".into(),
@@ -15,34 +16,35 @@ fn runtime(spec: Option<&TaskSpec>) -> Option<Cow<'_, str>> {
     })
 }
 
-/// The key of the runtime's name.
+/// Returns the index key of the runtime's name.
 pub(super) fn runtime_key(spec: Option<&TaskSpec>) -> Option<Key> {
     runtime(spec).map(|name| Key::exact(&name))
 }
 
-/// Ids of the secrets that the container uses.
+/// Returns the ids of the secrets that the container uses.
 pub(super) fn secrets(spec: Option<&TaskSpec>) -> impl Iterator<Item = &str> {
     let container = spec.and_then(TaskSpec::container);
     container.into_iter().flat_map(|c| &c.secrets).map(|s| s.secret_id.as_str())
 }
 
-/// Ids of the configs that the container uses.
+/// Returns the ids of the configs that the container uses.
 pub(super) fn configs(spec: Option<&TaskSpec>) -> impl Iterator<Item = &str> {
     let container = spec.and_then(TaskSpec::container);
     container.into_iter().flat_map(|c| &c.configs).map(|c| c.config_id.as_str())
 }
 
-/// The targets of network attachments.
+/// Returns the target network of each attachment.
 pub(super) fn targets(networks: &[NetworkAttachmentConfig]) -> impl Iterator<Item = &str> {
     networks.iter().map(|n| n.target.as_str())
 }
 
-/// Index keys of these texts.
+/// Converts texts to index keys.
 pub(super) fn keys<'a>(texts: impl Iterator<Item = &'a str>) -> Keys {
     texts.map(Key::exact).collect()
 }
 
-/// Whether the references match a condition; `networks` are the relevant network targets.
+/// Returns whether the spec's references match a condition. `networks` are the network targets of
+/// the service or task.
 pub(super) fn matches<'a>(
     spec: Option<&TaskSpec>,
     mut networks: impl Iterator<Item = &'a str>,

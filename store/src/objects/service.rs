@@ -31,7 +31,8 @@ fn task(service: &Service) -> Option<&TaskSpec> {
     service.spec.as_ref()?.task.as_deref()
 }
 
-/// The task's networks, or the service's own, where old clients put them.
+/// Returns the networks of the task template, or else those of the service spec, where old clients
+/// put them.
 fn networks(service: &Service) -> &[NetworkAttachmentConfig] {
     match task(service) {
         Some(task) if !task.networks.is_empty() => &task.networks,

@@ -23,7 +23,7 @@ use crate::{
     object::sealed::IndexSet,
 };
 
-/// Numbers of a task's large fields, which many tasks have in common.
+/// Field numbers of a task's large fields, whose values many tasks have in common.
 const SPEC: u32 = 3;
 const NETWORKS: u32 = 11;
 const ENDPOINT: u32 = 12;
@@ -41,9 +41,9 @@ const ENDPOINT: u32 = 12;
 pub struct TaskIndexes {
     /// By service and slot; also used for queries by service.
     slot: Index<(Key, u64)>,
-    /// Tasks that are assigned to a node.
+    /// By node; only tasks that are assigned to one.
     node: Index<Key>,
-    /// Services by a task's own name, or by the service's name.
+    /// Finds services by name: the task's own name if it has one, or else the service's.
     name: GroupIndex,
     runtime: GroupIndex,
     network: GroupIndex,
@@ -77,8 +77,8 @@ fn service_name(task: &Task) -> &str {
     task.service_annotations.as_ref().map_or("", |a| &a.name)
 }
 
-/// The task's own name, or `service.slot.id`, with the node instead of the slot if there is no
-/// slot.
+/// Returns the task's own name, or else `service.slot.id`, with the node instead of the slot if
+/// there is no slot.
 fn name(task: &Task) -> Option<Cow<'_, str>> {
     Some(match own_name(task) {
         Some(name) => Cow::Borrowed(name),
@@ -89,12 +89,14 @@ fn name(task: &Task) -> Option<Cow<'_, str>> {
     })
 }
 
-/// A task's group in a [`GroupIndex`]: its service, or none.
+/// Returns a task's group in a [`GroupIndex`]: the id of its service, which is empty for a task
+/// without one.
 fn group(task: &Task) -> Key {
     Key::exact(&task.service_id)
 }
 
-/// Whether both certainly have the same keys in every [`GroupIndex`].
+/// Returns whether two tasks certainly have the same keys in every [`GroupIndex`]. Specs are
+/// compared by pointer only, so there can be false negatives.
 fn has_same_group_keys(one: &Task, other: &Task) -> bool {
     let same_spec = match (&one.spec, &other.spec) {
         (Some(one), Some(other)) => Interned::ptr_eq(one, other),
@@ -116,12 +118,12 @@ fn distinct(groups: impl Iterator<Item = Key>) -> Vec<Key> {
 }
 
 impl TaskIndexes {
-    /// The tasks of these services.
+    /// Returns the ids of all tasks of these services.
     fn of(&self, groups: Vec<Key>) -> Ids<'_> {
         Box::new(groups.into_iter().flat_map(|key| self.slot.between((key, 0), (key, u64::MAX))))
     }
 
-    /// Services whose name is a prefix of this text that ends before a dot.
+    /// Returns the services whose name equals the part of `text` before any of its dots.
     fn up_to_a_dot<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Key> + 'a {
         let names = text.match_indices('.').map(|(at, _)| Key::exact(&text[..at]));
         names.flat_map(|key| self.name.with(key))
@@ -153,7 +155,7 @@ impl IndexSet<Task> for TaskIndexes {
     }
 
     fn is_exact(by: &By) -> bool {
-        // A key holds an id completely.
+        // An id fits into a key without hashing, so there are no false positives.
         matches!(by, By::Service(_) | By::Slot(..) | By::Node(_))
     }
 
@@ -182,7 +184,8 @@ impl IndexSet<Task> for TaskIndexes {
     }
 }
 
-/// The specs that a task probably has: its previous one, and those of its service.
+/// Returns the specs that a task's spec probably equals: its previous one, and its service's
+/// current and previous ones.
 fn known_specs<'a>(
     old: Option<&'a Task>,
     service_id: &str,
@@ -197,7 +200,8 @@ fn known_specs<'a>(
     own.chain(std::iter::once_with(of_service).flatten())
 }
 
-/// The endpoints that a task probably has: its previous one, and its service's.
+/// Returns the endpoints that a task's endpoint probably equals: its previous one, and its
+/// service's.
 fn known_endpoints<'a>(
     old: Option<&'a Task>,
     service_id: &str,
@@ -208,7 +212,7 @@ fn known_endpoints<'a>(
     own.chain(std::iter::once_with(of_service).flatten())
 }
 
-/// The equal message among the known ones, or else this one.
+/// Returns a known message that equals `own`, to share its memory, or else `own` itself.
 fn shared<'a, M>(own: &Interned<M>, mut known: impl Iterator<Item = &'a Interned<M>>) -> Interned<M>
 where
     M: PartialEq + 'a,
@@ -217,7 +221,7 @@ where
     known.find(is_it).unwrap_or(own).clone()
 }
 
-/// The known message with these bytes, or else the decoded one.
+/// Returns a known message with exactly this encoding, or else decodes it.
 fn decoded<'a, M>(
     encoded: &[u8],
     mut known: impl Iterator<Item = &'a Interned<M>>,
@@ -229,7 +233,7 @@ where
     known.map_or_else(|| Interned::from_encoded(encoded), |known| Ok(known.clone()))
 }
 
-/// A task without its spec, endpoint and attachments, which are still encoded.
+/// A partly decoded task: its spec, endpoint and attachments are still encoded.
 struct EncodedTask<'a> {
     task: Task,
     spec: Option<&'a [u8]>,
@@ -238,8 +242,8 @@ struct EncodedTask<'a> {
 }
 
 impl<'a> EncodedTask<'a> {
-    /// `None` if the spec or endpoint occurs more than once, so that its parts would have to be
-    /// merged.
+    /// Decodes all but the large fields. Returns `None` if the spec or endpoint occurs more than
+    /// once, so that its parts would have to be merged.
     fn decode(encoded: &'a [u8]) -> Result<Option<EncodedTask<'a>>, DecodeError> {
         let mut parts = EncodedTask {
             task: Task::default(),
@@ -247,7 +251,8 @@ impl<'a> EncodedTask<'a> {
             endpoint: None,
             attachments: Vec::new(),
         };
-        // Start of the task's own fields that are not decoded yet.
+
+        // `own` is the offset of the first small field that is not decoded yet.
         let (mut rest, mut own) = (encoded, 0);
         loop {
             let start = encoded.len() - rest.len();
@@ -276,7 +281,8 @@ impl<'a> EncodedTask<'a> {
     }
 }
 
-/// The attachments of another task of the service, which is probably on the same networks.
+/// Returns the attachments of any stored task of the service, which is probably on the same
+/// networks.
 fn attachments_of_service<'a>(
     service_id: &str,
     tables: &'a Tables,

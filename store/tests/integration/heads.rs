@@ -110,7 +110,7 @@ async fn an_entry_is_what_swarmkit_writes() {
 }
 
 #[tokio::test]
-async fn what_was_in_flight_when_leadership_was_lost_may_happen() {
+async fn a_write_in_flight_when_leadership_is_lost_may_still_commit() {
     let store = store();
     let script = Script::lead(&store, 1);
     let lost = started!(create(&store, "s1", "one"));
@@ -125,13 +125,13 @@ async fn what_was_in_flight_when_leadership_was_lost_may_happen() {
         "a follower takes no transactions"
     );
 
-    // It happens: the next leader had it in its log.
+    // The entry commits after all, because the next leader had it in its log.
     store.apply(1, None, &script.take()[0].2).unwrap();
     assert_eq!(service_ids(&store), ["s1"]);
 }
 
 #[tokio::test]
-async fn a_refused_proposal_takes_down_what_is_built_on_it_and_nothing_else() {
+async fn a_refusal_fails_later_proposals_but_not_earlier_ones() {
     let store = store();
     let script = Script::lead(&store, 1);
     let kept = started!(create(&store, "s1", "one"));
@@ -179,7 +179,7 @@ async fn a_proposal_that_is_refused_at_once_leaves_the_head_as_it_was() {
 }
 
 #[tokio::test]
-async fn another_managers_entry_below_ours_takes_the_head_down() {
+async fn another_managers_entry_before_ours_discards_the_head() {
     let theirs = {
         let other = crate::common::store();
         let script = Script::lead(&other, 1);
@@ -202,7 +202,7 @@ async fn another_managers_entry_below_ours_takes_the_head_down() {
 }
 
 #[tokio::test]
-async fn a_result_is_told_only_when_what_it_was_read_from_is_committed() {
+async fn a_result_is_returned_only_when_the_data_it_read_is_committed() {
     let store = store();
     let script = Script::lead(&store, 1);
     let writing = started!(create(&store, "s1", "web"));
@@ -236,7 +236,7 @@ async fn a_dropped_update_goes_on_without_its_caller() {
 }
 
 #[tokio::test]
-async fn what_is_in_flight_is_bounded() {
+async fn proposals_in_flight_are_bounded() {
     // So many polls in one go are more than the runtime lets a task make otherwise.
     tokio::task::unconstrained(fill_what_may_be_in_flight()).await;
 }
@@ -296,7 +296,7 @@ async fn an_update_must_carry_the_version_it_was_read_with() {
 }
 
 #[tokio::test]
-async fn an_entry_that_does_not_fit_is_applied_in_no_part_and_named() {
+async fn a_conflicting_entry_changes_nothing_and_the_error_names_the_action() {
     let entry = {
         let other = crate::common::store();
         let script = Script::lead(&other, 1);
@@ -306,10 +306,12 @@ async fn an_entry_that_does_not_fit_is_applied_in_no_part_and_named() {
         }));
         script.take().remove(0).2
     };
+
     let store = store();
     let (_, mut watcher) = store.watch(Selector::all());
     store.apply(1, None, &entry).unwrap();
     let before = store.snapshot().encode(&Default::default());
+
     assert_eq!(
         store.apply(2, None, &entry),
         Err(ApplyError::Entry {
@@ -323,6 +325,8 @@ async fn an_entry_that_does_not_fit_is_applied_in_no_part_and_named() {
             },
         })
     );
+
+    // The first action of this entry is valid, and the second one conflicts.
     let mut request = InternalRaftRequest::decode(&entry[..]).unwrap();
     request.action.swap(0, 1);
     if let Some(skep_proto::swarmkit::store_action::Target::Service(s)) =
@@ -333,6 +337,7 @@ async fn an_entry_that_does_not_fit_is_applied_in_no_part_and_named() {
     }
     assert!(store.apply(2, None, &request.encode_to_vec().into()).is_err());
     assert_eq!(store.apply(1, None, &entry), Err(ApplyError::OutOfOrder { index: 1, applied: 1 }));
+
     assert_eq!(store.snapshot().encode(&Default::default()), before);
     assert_eq!(watcher.try_next().unwrap().unwrap().version, 1);
     assert_eq!(watcher.try_next().unwrap(), None);
@@ -368,7 +373,7 @@ fn an_update_can_run_on_any_thread(store: &Store) {
 }
 
 #[tokio::test]
-async fn a_transaction_that_panics_takes_nothing_with_it() {
+async fn a_transaction_that_panics_does_not_affect_others() {
     let store = store();
     let script = Script::lead(&store, 1);
     let first = started!(create(&store, "s1", "one"));
@@ -392,7 +397,7 @@ async fn a_transaction_that_panics_takes_nothing_with_it() {
 }
 
 #[tokio::test]
-async fn a_line_of_transactions_ends_when_anything_written_is_taken_back() {
+async fn the_lineage_changes_when_any_write_is_reverted() {
     let store = store();
     let script = Script::lead(&store, 1);
     let lineage = |store: &Store| {
@@ -404,9 +409,11 @@ async fn a_line_of_transactions_ends_when_anything_written_is_taken_back() {
         let _ = looks.now_or_never();
         seen.get()
     };
+
     let first = lineage(&store);
     let _writing = started!(create(&store, "s1", "one"));
     assert_eq!(lineage(&store), first, "what is in flight is in the tables");
+
     let refused = store.batch(["s2", "s3"], |tx, id| {
         tx.create(service(id, id))?;
         match id {
@@ -417,10 +424,12 @@ async fn a_line_of_transactions_ends_when_anything_written_is_taken_back() {
     let _refused = started!(refused);
     let second = lineage(&store);
     assert!(second > first, "a part of a batch was taken back");
+
     script.refuse(Some(Refusal::Busy));
     create(&store, "s4", "four").await.unwrap_err();
     let third = lineage(&store);
     assert!(third > second, "a proposal was refused");
+
     let _script = Script::lead(&store, 2);
     assert_eq!(lineage(&store), third, "the same head");
     store.follow();

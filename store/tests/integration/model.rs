@@ -267,7 +267,8 @@ fn run(tx: &mut Tx, edits: &[Edit]) -> Result<(), StoreError> {
     }
 }
 
-/// The same, with a config that shows whether it was committed.
+/// Runs the edits, and also creates a marker config that shows whether the transaction was
+/// committed.
 fn run_marked(tx: &mut Tx, marker: usize, edits: &[Edit]) -> Result<(), StoreError> {
     let spec = skep_proto::swarmkit::ConfigSpec {
         annotations: annotations(&marker_id(marker)),
@@ -285,12 +286,13 @@ fn marker_id(marker: usize) -> String {
 enum Step {
     Update(Vec<Edit>),
     Batch(Vec<Vec<Edit>>),
-    /// That many of what is in flight commit.
+    /// This many of the proposals in flight commit.
     Commit(u8),
-    /// What is in flight is refused from there on; the group leads on in a new epoch.
+    /// The proposals in flight are refused from this position on. The leader continues in a new
+    /// epoch.
     Refuse(u8),
-    /// Leadership goes to another manager, which has that many of what is in flight in its log, and
-    /// writes this itself; and comes back.
+    /// Another manager takes over with this many of the proposals in flight in its log, and makes
+    /// these edits. Then leadership returns.
     Depose(u8, Vec<Edit>),
     /// A follower gets a snapshot in place of entries.
     Snapshot,
@@ -308,7 +310,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What callers were told, by marker.
+/// The result that each caller received, by marker.
 type Told = Vec<(usize, Result<(), UpdateError<StoreError>>)>;
 type Waiting = BoxFuture<'static, Told>;
 
@@ -508,6 +510,7 @@ impl State {
                 T::event(skep_store::Change { id: change.id, old: None, new: Some(new) })
             })
         }
+
         for event in &commit.events {
             let key = (event.kind(), event.id());
             let before = self.0.remove(&key);
@@ -559,6 +562,7 @@ fn questions() -> Vec<By> {
         By::Membership(Membership::Accepted),
         By::Membership(Membership::Pending),
     ];
+
     for name in NAMES {
         all.extend([
             By::Name(name.into()),
@@ -567,6 +571,7 @@ fn questions() -> Vec<By> {
             By::Kind(name.into()),
         ]);
     }
+
     for n in 0..4 {
         all.extend([
             By::Id(typed("t", n)),
@@ -582,6 +587,7 @@ fn questions() -> Vec<By> {
         ]);
         all.extend((0..3).map(|slot| By::Slot(typed("s", n), slot)));
     }
+
     for state in STATES {
         all.extend([By::DesiredState(state), By::TaskState(state)]);
     }
@@ -614,7 +620,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_history_is_one_on_every_replica(steps in prop::collection::vec(step(), 1..40)) {
+    fn all_replicas_agree_after_a_random_history(steps in prop::collection::vec(step(), 1..40)) {
         let mut group = Group::new();
         for step in steps {
             group.step(step);
@@ -631,7 +637,7 @@ proptest! {
         prop_assert!(group.waiting.is_empty());
         prop_assert_eq!(group.leader.in_flight(), 0);
 
-        // What was acknowledged is there; what was refused is not, and never was.
+        // Every acknowledged write is stored. A refused one is not, and never was.
         prop_assert_eq!(group.told.len(), group.markers);
         for (marker, told) in &group.told {
             let id: ConfigId = marker_id(*marker).parse().unwrap();

@@ -59,7 +59,7 @@ impl Leader {
 }
 
 #[test]
-fn an_entry_of_many_changes_is_packed_and_applied_as_what_it_was() {
+fn a_large_entry_is_packed_and_applies_like_the_plain_one() {
     let mut leader = Leader::new();
     let small = leader.write(|tx| tx.create(service("s1", "web")).map(drop));
     assert!(InternalRaftRequest::decode(small.clone()).is_ok(), "it is not worth while");
@@ -77,7 +77,7 @@ fn an_entry_of_many_changes_is_packed_and_applied_as_what_it_was() {
 }
 
 #[test]
-fn nothing_is_packed_from_the_entry_on_that_says_so() {
+fn packing_stops_with_the_entry_that_disables_it() {
     let mut leader = Leader::new();
     assert_eq!(leader.write_tasks("a", 100)[0], 0);
     let says_so = leader.write(|tx| {
@@ -90,7 +90,7 @@ fn nothing_is_packed_from_the_entry_on_that_says_so() {
 }
 
 #[test]
-fn one_that_is_damaged_is_an_error_and_changes_nothing() {
+fn a_damaged_packed_entry_is_an_error_and_changes_nothing() {
     let mut leader = Leader::new();
     let entry = leader.write_tasks("t", 100);
     let follower = crate::common::store();

@@ -1,5 +1,5 @@
-//! What a stock Docker Engine wrote: its log entries and its snapshot mean the same here, and are
-//! written the same.
+//! Tests with log entries and a snapshot recorded from a stock Docker Engine: they must give the
+//! same state here, and encode to the same bytes.
 
 use std::sync::LazyLock;
 
@@ -74,7 +74,7 @@ fn assert_written_again(message: &str, recorded: &[u8], ours: &[u8]) {
 }
 
 #[test]
-fn every_entry_is_written_again() {
+fn every_recorded_entry_encodes_to_the_same_bytes() {
     let mut same_bytes = 0;
     let mut all = 0;
     for log in [THREE_MANAGERS, ONE_MANAGER] {
@@ -91,7 +91,7 @@ fn every_entry_is_written_again() {
 }
 
 #[test]
-fn a_snapshot_is_written_again() {
+fn a_recorded_snapshot_encodes_to_the_same_bytes() {
     let (index, data) = recorded_snapshot(SNAPSHOT);
     let store = store();
     let membership = store.restore(index, &data).unwrap();
@@ -172,7 +172,7 @@ fn a_log_after_a_snapshot_gives_its_cluster() {
     let Some(Mode::Replicated(mode)) = &web.spec.as_ref().unwrap().mode else { panic!() };
     assert_eq!(mode.replicas, running as u64);
 
-    // What was watched leads from the one to the other.
+    // The watched events must lead from the earlier state to the later one.
     let mut tasks = before.count::<Task>();
     while let Some(commit) = watcher.try_next().unwrap() {
         for event in commit.events.iter().filter(|e| e.kind() == Kind::Task) {

@@ -1,4 +1,4 @@
-//! What may be stored: SwarmKit's rules with SwarmKit's words, and batches.
+//! Tests of SwarmKit's rules for stored objects, with SwarmKit's error texts, and of batches.
 
 use futures::poll;
 use prost::Message as _;
@@ -34,7 +34,7 @@ async fn refusal<R>(
 }
 
 #[tokio::test]
-async fn errors_have_swarmkits_words() {
+async fn errors_have_swarmkits_texts() {
     let store = store();
     store.apply(1, None, &Default::default()).unwrap();
     let _solo = lead_alone(&store);
@@ -151,7 +151,7 @@ fn a_snapshot_restores_resources_after_their_extensions() {
 }
 
 #[test]
-fn an_entry_without_a_known_meaning_is_an_error() {
+fn an_entry_with_an_unknown_action_or_target_is_an_error() {
     let apply = |action: StoreAction| {
         let entry = InternalRaftRequest { id: 1, action: vec![action] }.encode_to_vec();
         let error = store().apply(1, None, &entry.into()).unwrap_err();

@@ -49,6 +49,7 @@ fn leader() -> (Store, Vec<Bytes>) {
         endpoint: Some(endpoint("10.0.0.2/24").into()),
         ..crate::common::service("s1", "web")
     };
+
     let of_service = |service: &Service| service.spec.as_ref().unwrap().task.clone();
     let write = store.update(|tx| {
         let service = tx.create(service)?;
@@ -63,6 +64,7 @@ fn leader() -> (Store, Vec<Bytes>) {
         })
     });
     assert!(write.now_or_never().is_none(), "it is not committed");
+
     let entries: Vec<(u64, u64, Bytes)> = log.take();
     for (index, (_, ticket, entry)) in (1..).zip(&entries) {
         store.apply(index, Some(*ticket), entry).unwrap();
@@ -100,7 +102,7 @@ fn assert_shares(tables: &Tables) {
 }
 
 #[test]
-fn on_the_leader_on_a_follower_and_after_a_snapshot() {
+fn tasks_share_memory_on_the_leader_on_a_follower_and_after_a_snapshot() {
     let (leader, log) = leader();
     assert_shares(&leader.view());
 
@@ -116,7 +118,7 @@ fn on_the_leader_on_a_follower_and_after_a_snapshot() {
 }
 
 #[test]
-fn a_task_that_differs_from_its_service_keeps_what_is_its_own() {
+fn a_task_that_differs_from_its_service_keeps_its_own_values() {
     let (store, _) = leader();
     let networks = vec![attachment(network("n1"), "t2"), attachment(network("n3"), "t2")];
     let spec_of_its_own = Some(spec("web:2").into());
@@ -139,7 +141,7 @@ fn a_task_that_differs_from_its_service_keeps_what_is_its_own() {
 }
 
 #[test]
-fn however_the_writer_orders_the_fields() {
+fn tasks_decode_correctly_in_any_field_order() {
     let (store, _) = leader();
     // The fields of the spec in another order, as a writer in another language may have them.
     let force = TaskSpec { force_update: 3, ..Default::default() }.encode_to_vec();

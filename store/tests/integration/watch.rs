@@ -8,7 +8,7 @@ use skep_store::{
 
 use crate::common::{Script, annotations, service, store, task};
 
-/// What the watcher has, a line each: version and events.
+/// Takes all queued commits of the watcher, and returns a line with the events of each.
 fn drain(watcher: &mut Watcher) -> Vec<String> {
     let mut lines = Vec::new();
     while let Some(commit) = watcher.try_next().unwrap() {
@@ -124,7 +124,7 @@ async fn the_history_is_bounded() {
 }
 
 #[tokio::test]
-async fn who_falls_behind_is_told_and_holds_up_nobody() {
+async fn a_slow_watcher_gets_lagged_and_blocks_nobody() {
     let store = store();
     let (_, mut slow) = store.watch(Selector::all());
     let (_, mut other) = store.watch(Selector::any([Select {
@@ -139,7 +139,7 @@ async fn who_falls_behind_is_told_and_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn who_falls_behind_by_large_objects_is_told_sooner() {
+async fn a_slow_watcher_lags_sooner_with_large_objects() {
     let store = store();
     let _solo = lead_alone(&store);
     let (_, mut slow) = store.watch(Selector::all());

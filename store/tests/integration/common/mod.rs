@@ -1,4 +1,4 @@
-//! What the tests of the store share: recorded bytes, and a proposer that does what it is told.
+//! Helpers for the store's tests: recorded bytes, and a proposer that the test controls.
 
 use std::{
     sync::{Arc, Mutex},
@@ -62,7 +62,7 @@ impl Script {
         script
     }
 
-    /// What was proposed since the last call: epoch, ticket, entry.
+    /// Returns the proposals since the last call, each as epoch, ticket and entry.
     pub fn take(&self) -> Vec<(u64, u64, Bytes)> {
         std::mem::take(&mut *self.proposed.lock().unwrap())
     }

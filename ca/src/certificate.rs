@@ -26,16 +26,16 @@ const CERTIFICATES_MAX: usize = 100;
 /// Why certificates cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// Not PEM.
+    /// The text is not PEM.
     #[error("certificates are not PEM")]
     Pem(#[from] PemError),
-    /// PEM of another type.
+    /// A PEM block has another label than `CERTIFICATE`.
     #[error("PEM block {0:?} is not a certificate")]
     Label(String),
     /// Too many certificates.
     #[error("{0} certificates in one bundle are too many; at most {CERTIFICATES_MAX} are read")]
     TooMany(usize),
-    /// Not a certificate.
+    /// The DER is not a valid certificate.
     #[error("certificate cannot be parsed: {0}")]
     Malformed(String),
 }
@@ -54,9 +54,9 @@ pub struct Certificate {
     pub public_key: Bytes,
     /// Subject key identifier, if it has one.
     pub subject_key_id: Option<Bytes>,
-    /// Not valid before.
+    /// The start of the validity period.
     pub not_before: SystemTime,
-    /// Not valid after.
+    /// The end of the validity period.
     pub not_after: SystemTime,
     /// Whether the basic constraints mark it as a CA.
     pub is_ca: bool,
@@ -103,7 +103,7 @@ impl Certificate {
         PemBlock::new(LABEL, self.der.as_ref()).encode().to_vec()
     }
 
-    /// Whether `now` is within the validity period.
+    /// Returns whether `now` is within the validity period.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         self.not_before <= now && now <= self.not_after
     }
@@ -140,7 +140,8 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     }
 }
 
-/// Times before 1970 count as 1970, which makes no difference in any comparison.
+/// Converts a certificate's time. Times before 1970 become 1970, which makes no difference in any
+/// comparison.
 fn system_time(time: ASN1Time) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
 }

@@ -30,28 +30,29 @@ enum Source {
 }
 
 impl Clock {
-    /// The system clock.
+    /// Returns the system clock.
     pub fn system() -> Clock {
         Clock(Source::System)
     }
 
-    /// A clock that stands at `start` until [`Clock::advance`].
+    /// Creates a clock that stands at `start` until [`Clock::advance`] is called.
     pub fn manual(start: SystemTime) -> Clock {
         Clock(Source::Manual(Arc::new(watch::Sender::new(start))))
     }
 
-    /// The system clock plus `offset`, which [`Clock::advance`] increases.
+    /// Creates a clock that shows the system time plus `offset`, which [`Clock::advance`]
+    /// increases.
     pub fn shifted(offset: Duration) -> Clock {
         Clock(Source::Shifted(Arc::new(watch::Sender::new(offset))))
     }
 
-    /// A clock that reads the time from a function. It must run at the pace of tokio's timers, and
-    /// may jump.
+    /// Creates a clock that reads the time from a function. That time must run at the pace of
+    /// tokio's timers, and may jump.
     pub fn from_fn(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Clock {
         Clock(Source::Function(Arc::new(now)))
     }
 
-    /// The current time.
+    /// Returns the current time.
     pub fn now(&self) -> SystemTime {
         match &self.0 {
             Source::System => SystemTime::now(),
@@ -61,8 +62,8 @@ impl Clock {
         }
     }
 
-    /// The time that has passed since an instant at which this clock showed `then`, whether or not
-    /// it was set since.
+    /// Returns the time that has passed since `instant`, at which this clock showed `then`. Jumps
+    /// of the date in between do not count, but advancing a manual clock does.
     pub fn elapsed(&self, then: SystemTime, instant: Instant) -> Duration {
         match &self.0 {
             Source::Manual(now) => now.borrow().duration_since(then).unwrap_or_default(),
@@ -79,7 +80,7 @@ impl Clock {
         }
     }
 
-    /// Resolves when the clock reaches `deadline`. Safe to drop.
+    /// Waits until the clock reaches `deadline`. Cancel-safe.
     pub async fn sleep_until(&self, deadline: SystemTime) {
         loop {
             // Subscribe before checking, so that no change is missed.
@@ -97,8 +98,8 @@ impl Clock {
         }
     }
 
-    /// Resolves after `duration`, also if the system clock is set back meanwhile.
-    /// [`Clock::advance`] counts. Safe to drop.
+    /// Waits for `duration`, even if the system clock is set back meanwhile. [`Clock::advance`]
+    /// shortens the wait. Cancel-safe.
     pub async fn sleep(&self, duration: Duration) {
         match &self.0 {
             Source::System | Source::Function(_) => tokio::time::sleep(duration).await,
@@ -154,7 +155,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_still_clock_moves_only_when_told_and_wakes_its_sleepers() {
+    async fn a_manual_clock_moves_only_when_advanced_and_wakes_its_sleepers() {
         let start = UNIX_EPOCH + Duration::from_secs(1_000_000);
         let clock = Clock::manual(start);
         let sleeper = tokio::spawn({

@@ -20,11 +20,11 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{distrust, tcp_timeout, tls::PeerName};
 
-/// Timeout of a TCP connection including its TLS handshake. Short, because managers are near and
-/// the caller has others to try.
+/// Timeout of a TCP connection including its TLS handshake. Short, because the latency to managers
+/// is low and the caller has others to try.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a manager's first bytes are waited for.
+/// Timeout for a manager's first bytes after the handshake.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Flow control window of a stream.
@@ -38,7 +38,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 /// of workers over one connection, and all time out if the leader does not answer for a while. With
 /// a lower limit, their late answers would close the connection, and with it all other calls.
 const CANCELLED_CALLS_MAX: usize = 65_536;
-/// How long such answers are tolerated.
+/// How long late answers to cancelled calls are tolerated.
 const CANCELLED_CALLS_KEPT: Duration = Duration::from_secs(30);
 
 /// Why a channel cannot be created.
@@ -68,20 +68,20 @@ pub struct Dial {
 }
 
 impl Dial {
-    /// Connects with this TLS configuration and verifies this name.
+    /// Creates the settings for connections that use this TLS configuration and verify this name.
     pub fn new(tls: Arc<ClientConfig>, name: PeerName) -> Dial {
         Dial { tls, name }
     }
 
-    /// Connects to `HOST:PORT` now. Safe to drop.
+    /// Connects to `HOST:PORT` now. Cancel-safe.
     pub async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
         let endpoint = endpoint(addr)?;
         let connecting = endpoint.connect_with_connector(self.connector(addr));
         connecting.await.map_err(|source| ConnectError::Connect { addr: addr.to_owned(), source })
     }
 
-    /// A channel to `HOST:PORT` that connects on first use, and reconnects when the connection was
-    /// lost.
+    /// Returns a channel to `HOST:PORT` that connects on first use, and reconnects when the
+    /// connection was lost.
     pub fn connect_lazy(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(endpoint(addr)?.connect_with_connector_lazy(self.connector(addr)))
     }
@@ -107,12 +107,14 @@ impl Dial {
                         tcp.set_nodelay(true)?;
                         tcp_timeout::set(tcp)?;
                     }
+
                     let connector = TlsConnector::from(dial.tls);
                     let connected = connector.connect(dial.name.server_name(), tcp).await;
                     let mut stream = connected.map_err(distrust::explain)?;
                     accepted(&mut stream).await.map_err(distrust::explain)?;
                     io::Result::Ok(stream)
                 };
+
                 let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
                     .await
                     .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??;
@@ -122,9 +124,11 @@ impl Dial {
     }
 }
 
-/// Waits until the manager has accepted this node's certificate. With TLS 1.3 the handshake ends
-/// here before that, and what fails then would look like any broken connection. HTTP/2 servers send
-/// their settings unasked; if one does not, the connection is used all the same.
+/// Waits until the manager has accepted this node's certificate.
+///
+/// With TLS 1.3 the client's handshake completes before the server has checked the certificate, so
+/// a rejection would later look like any broken connection. HTTP/2 servers send their settings
+/// first, which shows acceptance. If nothing arrives in time, the connection is used anyway.
 async fn accepted(stream: &mut TlsStream<Stream>) -> io::Result<()> {
     match tokio::time::timeout(FIRST_BYTES_TIMEOUT, stream.fill_buf()).await {
         Ok(Ok([])) => Err(io::Error::new(
@@ -136,8 +140,8 @@ async fn accepted(stream: &mut TlsStream<Stream>) -> io::Result<()> {
     }
 }
 
-/// A plaintext channel to a control socket, connected on first use. The socket is protected by its
-/// file mode.
+/// Returns a plaintext channel to a control socket, connected on first use. The socket is protected
+/// by its file mode.
 pub fn unix(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
     let connector = tower::service_fn(move |_: Uri| {
@@ -147,7 +151,7 @@ pub fn unix(path: &Path) -> Channel {
     Endpoint::from_static("http://control.sock").connect_with_connector_lazy(connector)
 }
 
-/// A channel to a control socket that accepts TLS only, like SwarmKit's. No certificate is
+/// Returns a channel to a control socket that accepts TLS only, like SwarmKit's. No certificate is
 /// verified.
 pub fn unix_tls(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
@@ -164,7 +168,8 @@ pub fn unix_tls(path: &Path) -> Channel {
     Endpoint::from_static("http://control.sock").connect_with_connector_lazy(connector)
 }
 
-/// The scheme is `http`, because tonic treats our connector as a plaintext one.
+/// Builds the endpoint for `HOST:PORT`. Its scheme is `http`, because tonic treats our connector as
+/// a plaintext one.
 fn endpoint(addr: &str) -> Result<Endpoint, ConnectError> {
     let invalid = || ConnectError::Address { addr: addr.to_owned() };
     let (_, port) = addr.rsplit_once(':').ok_or_else(invalid)?;

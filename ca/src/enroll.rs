@@ -29,21 +29,22 @@ const DOWNLOAD_ATTEMPTS: usize = 5;
 const DOWNLOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout of a call. A certificate status that is still pending is requested again.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay between failed polls.
+/// Limits of the backoff between polls for the certificate.
 const POLL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const POLL_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Consecutive calls without an answer before another manager is asked.
 const UNANSWERED_MAX: u32 = 2;
-/// Polls that show the certificate of another request. The first ones may come from a manager that
-/// lags.
+/// Number of polls that show the certificate of another request before this one fails. The first
+/// ones may come from a manager that lags.
 const ANSWERS_TO_ANOTHER_MAX: u32 = 3;
 /// Attempts per request. After that the caller's own backoff applies.
 const ISSUE_ATTEMPTS: usize = 5;
 
 /// Provides connections to managers.
 pub trait Managers: Send + Sync + 'static {
-    /// A channel to a manager, with this TLS configuration and name. Alternates between managers if
-    /// there are several. Unless `remote_only` is set, it may be this node's own control socket.
+    /// Returns a channel to a manager, with this TLS configuration and name. Alternates between
+    /// managers if there are several. Unless `remote_only` is set, the channel may lead to this
+    /// node's own control socket.
     fn channel(
         &self,
         tls: Arc<ClientConfig>,
@@ -60,7 +61,7 @@ pub struct Remotes {
 }
 
 impl Remotes {
-    /// At least one address is required for a channel.
+    /// Creates the list. Without at least one address, every request for a channel fails.
     pub fn new(addrs: Vec<String>) -> Remotes {
         Remotes { addrs, next: 0.into() }
     }
@@ -107,8 +108,9 @@ pub enum DownloadError {
     Root(#[from] RootError),
 }
 
-/// Downloads the root without verifying the manager. Its digest must match the one in the join
-/// token; without one, any root is trusted. Five attempts, two seconds apart. Safe to drop.
+/// Downloads the root without verifying the manager. Its digest must match `expected`, which comes
+/// from the join token; without one, any root is trusted. Makes five attempts, two seconds apart.
+/// Cancel-safe.
 pub async fn download_root(
     managers: &dyn Managers,
     expected: Option<RootDigest>,
@@ -182,9 +184,9 @@ pub enum EnrollError {
 /// A new certificate with its key, and the key-encryption key for storing it.
 #[derive(Clone, Debug)]
 pub struct Enrolled {
-    /// Verified under the root of the request.
+    /// The certificate and key, verified under the root of the request.
     pub credentials: Credentials,
-    /// Always empty for workers.
+    /// The key-encryption key. Always empty for workers.
     pub kek: Kek,
 }
 
@@ -215,7 +217,7 @@ pub async fn join(
 }
 
 /// Requests a replacement for the current certificate, with a new key. The caller stores and
-/// activates it. Safe to drop.
+/// activates it. Cancel-safe.
 pub async fn renew(
     managers: &dyn Managers,
     security: &SecurityConfig,
@@ -302,6 +304,7 @@ async fn wait_for(
                 unanswered = 0;
                 let certificate = response.certificate.unwrap_or_default();
                 let status = response.status.unwrap_or_default();
+
                 let ours = certificate.csr == *csr;
                 match State::try_from(status.state) {
                     Ok(State::Issued | State::Rotate) if ours => return Ok(certificate.certificate),
@@ -317,7 +320,8 @@ async fn wait_for(
             Err(status) if status.code() == Code::NotFound => {
                 return Err(EnrollError::Removed(node_id.to_owned()));
             }
-            // The manager waits for the signature too. But one that never answers may be frozen.
+            // A timeout is normal, because the manager holds the call until the certificate is
+            // signed. But a manager that never answers may be frozen.
             Err(status)
                 if status.code() == Code::DeadlineExceeded && unanswered < UNANSWERED_MAX =>
             {
@@ -374,7 +378,7 @@ async fn unlock_key(
     }
 }
 
-/// Whether a retry, or another manager, would give the same result.
+/// Returns whether a retry, or another manager, would give the same error.
 fn is_final(status: &Status) -> bool {
     matches!(
         status.code(),

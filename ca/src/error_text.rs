@@ -1,15 +1,16 @@
-//! The text of an error with its causes. An error of this workspace names only its own level.
+//! Formats errors with their causes. The message of an error in this workspace does not include its
+//! source.
 
 use std::error::Error;
 
 use tonic::Status;
 
-/// An error and its causes on one line, without saying anything twice.
+/// Formats an error and its causes on one line, omitting causes whose text is already included.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     with_causes(own_text(error), error.source())
 }
 
-/// The innermost cause of an error.
+/// Returns the text of an error's innermost cause.
 pub fn cause(mut error: &(dyn Error + 'static)) -> String {
     while let Some(source) = error.source() {
         error = source;
@@ -17,13 +18,14 @@ pub fn cause(mut error: &(dyn Error + 'static)) -> String {
     own_text(error)
 }
 
-/// The text of a failed call: a manager's answer, or why there is none. A broken connection alone
-/// is a "transport error".
+/// Formats a failed gRPC call: the manager's answer, or why there is none. Includes the causes,
+/// because the message of a broken connection is only "transport error".
 pub fn of_call(status: &Status) -> String {
     with_causes(status.message().to_owned(), status.source())
 }
 
-/// A status displays its fields and its causes as debug text, so only its message is used.
+/// Returns an error's own message, without its causes. For a gRPC status that is its `message`,
+/// because its `Display` prints all fields and causes as debug text.
 fn own_text(error: &(dyn Error + 'static)) -> String {
     let boxed = || error.downcast_ref::<Box<Status>>().map(|status| &**status);
     match error.downcast_ref::<Status>().or_else(boxed) {

@@ -30,7 +30,7 @@ const CROSS_SIGN_PROFILE: &str = "CA";
 /// Why an external CA provided no certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum ExternalError {
-    /// Not `https://HOST[:PORT]/PATH`.
+    /// The URL does not have the form `https://HOST[:PORT]/PATH`.
     #[error("{url:?} is not the address of an external CA: expected https://HOST[:PORT]/PATH")]
     Url {
         /// The given URL.
@@ -65,7 +65,7 @@ pub enum ExternalError {
     Unusable {
         /// The external CA.
         url: String,
-        /// The difference.
+        /// How the certificate differs from the request.
         reason: String,
     },
     /// This manager's key or certificate cannot be used.
@@ -148,8 +148,8 @@ enum Unusable {
 }
 
 impl ExternalCas {
-    /// The external CAs at `urls`. Their certificates must be signed by `root`; this manager
-    /// authenticates with its current node certificate.
+    /// Creates a client for the external CAs at `urls`. Their certificates must be signed by
+    /// `root`; this manager authenticates with its current node certificate.
     pub fn new(urls: Vec<String>, root: &RootCa, security: &SecurityConfig) -> ExternalCas {
         let clock = security.clock().clone();
         let tls = client_config(root, &security.credentials(), &clock);
@@ -157,12 +157,13 @@ impl ExternalCas {
     }
 
     /// Requests a node certificate from each external CA in turn until one signs it. Returns a PEM
-    /// chain that is valid under the root. Safe to drop.
+    /// chain that is valid under the root. Cancel-safe.
     pub async fn issue(&self, csr: &Csr, identity: Identity) -> Result<Bytes, ExternalError> {
         let public_key = csr.public_key().map_err(|error| ExternalError::Refused {
             url: String::new(),
             reason: error.to_string(),
         })?;
+
         let unit = identity.role.organizational_unit();
         let mut hosts = vec![unit, identity.node_id.as_str()];
         hosts.extend((identity.role == Role::Manager).then_some(CA));
@@ -178,6 +179,8 @@ impl ExternalCas {
             },
             profile: "",
         };
+
+        // The CA must certify exactly the requested key and identity, under this root.
         let check = |chain: &[Certificate]| {
             if chain[0].public_key != public_key {
                 return Err(Unusable::OtherKey);
@@ -191,11 +194,12 @@ impl ExternalCas {
                 .verify(chain, self.clock.now())
                 .map_err(|error| Unusable::Invalid(error.into()))
         };
+
         self.first_that_signs(&request, check).await
     }
 
     /// Requests a cross-signature of a new root from the current root's external CA. `key` is the
-    /// new root's key. Returns PEM. Safe to drop.
+    /// new root's key. Returns PEM. Cancel-safe.
     pub async fn cross_sign(
         &self,
         root: &Certificate,
@@ -225,8 +229,8 @@ impl ExternalCas {
         self.first_that_signs(&request, check).await
     }
 
-    /// Whether one of the external CAs is reachable and its certificate is signed by the root.
-    /// Otherwise returns the last error.
+    /// Checks that one of the external CAs is reachable and that its certificate is signed by the
+    /// root. Otherwise returns the last error.
     pub async fn check_reachable(&self) -> Result<(), ExternalError> {
         let mut last = ExternalError::NoUrls;
         for url in &self.urls {
@@ -287,6 +291,7 @@ impl ExternalCas {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|error| broken(url, &error.to_string()))?;
+
         let request = Request::builder()
             .method(Method::POST)
             .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
@@ -294,6 +299,7 @@ impl ExternalCas {
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))
             .map_err(|error| broken(url, &error.to_string()))?;
+
         let asked = async {
             let response = sender
                 .send_request(request)
@@ -304,6 +310,7 @@ impl ExternalCas {
             let body = body.map_err(|error| broken(url, &error.to_string()))?.to_bytes();
             read_reply(url, status, &body)
         };
+
         // The connection must be polled along with the request, and is dropped with it.
         tokio::pin!(asked);
         tokio::select! {
@@ -338,7 +345,7 @@ impl ExternalCas {
     }
 }
 
-/// The TLS client configuration under `root`, for HTTP/1.1.
+/// Builds the TLS client configuration under `root`, for HTTP/1.1.
 fn client_config(root: &RootCa, credentials: &Credentials, clock: &Clock) -> Arc<ClientConfig> {
     let mut config = (*crate::tls::client_config_under(root, credentials, clock)).clone();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];

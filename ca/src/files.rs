@@ -46,28 +46,29 @@ pub enum RootFileError {
 pub struct CertificateFolder(PathBuf);
 
 impl CertificateFolder {
-    /// The folder in a node's state folder. Created, with access for its owner only, on the first
-    /// write.
+    /// Returns the `certificates` folder below a node's state folder. It is created on the first
+    /// write, with access for its owner only.
     pub fn below(state: &Path) -> CertificateFolder {
         CertificateFolder(state.join("certificates"))
     }
 
-    /// Path of the root bundle.
+    /// Returns the path of the root bundle.
     pub fn root(&self) -> PathBuf {
         self.0.join("swarm-root-ca.crt")
     }
 
-    /// Path of the node's certificate with its intermediates.
+    /// Returns the path of the node's certificate with its intermediates.
     pub fn certificate(&self) -> PathBuf {
         self.0.join("swarm-node.crt")
     }
 
-    /// Path of the node's key.
+    /// Returns the path of the node's key.
     pub fn key(&self) -> PathBuf {
         self.0.join("swarm-node.key")
     }
 
-    /// Path of the new key during a certificate change. Left behind only by a crash.
+    /// Returns the path of the new key during a certificate change. Only a crash leaves that file
+    /// behind.
     pub fn next_key(&self) -> PathBuf {
         self.0.join(".swarm-node.key")
     }

@@ -26,7 +26,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The OU of this role.
+    /// Returns the organizational unit (OU) that certificates with this role have.
     pub fn organizational_unit(self) -> &'static str {
         match self {
             Role::Worker => WORKER,
@@ -34,7 +34,7 @@ impl Role {
         }
     }
 
-    /// The role of an OU, if it is known.
+    /// Returns the role that an organizational unit (OU) stands for, if any.
     pub fn from_organizational_unit(text: &str) -> Option<Role> {
         match text {
             WORKER => Some(Role::Worker),
@@ -71,7 +71,7 @@ impl From<NodeRole> for Role {
 /// Why a certificate has no valid identity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// It cannot be parsed.
+    /// The certificate cannot be parsed.
     #[error("the certificate cannot be parsed: {0}")]
     Malformed(String),
     /// A field is missing in the subject.
@@ -80,7 +80,7 @@ pub enum IdentityError {
     /// The CN or O is not a valid id.
     #[error("the certificate's {field} is not an id")]
     Id {
-        /// CN or O.
+        /// The field's name: common name or organization.
         field: &'static str,
         /// The cause.
         source: InvalidId,
@@ -93,11 +93,11 @@ pub enum IdentityError {
 /// A node's id, role and cluster: the CN, OU and O of its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
-    /// CN.
+    /// The node's id, from the common name (CN).
     pub node_id: NodeId,
-    /// OU.
+    /// The node's role, from the organizational unit (OU).
     pub role: Role,
-    /// O.
+    /// The cluster's id, from the organization (O).
     pub cluster_id: ClusterId,
 }
 
@@ -111,6 +111,7 @@ impl Identity {
         let text = |value: &x509_parser::x509::AttributeTypeAndValue<'_>| {
             value.as_str().unwrap_or_default().to_owned()
         };
+
         let node_id = subject
             .iter_common_name()
             .map(text)
@@ -126,6 +127,7 @@ impl Identity {
             .iter()
             .find_map(|unit| Role::from_organizational_unit(unit))
             .ok_or(IdentityError::Role(units))?;
+
         Ok(Identity {
             node_id: node_id
                 .parse()
@@ -138,7 +140,7 @@ impl Identity {
     }
 }
 
-/// The common name of a certificate's subject.
+/// Returns the common name of a certificate's subject.
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     parsed.subject().iter_common_name().next()?.as_str().map(str::to_owned).ok()

@@ -29,10 +29,10 @@ const PKCS1_LABEL: &str = "RSA PRIVATE KEY";
 /// Why a private key cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// Not PEM.
+    /// The text is not PEM.
     #[error("private key is not PEM")]
     Pem(#[from] PemError),
-    /// PEM of another type, or encrypted.
+    /// The PEM block is not a private key, or is an encrypted one.
     #[error("PEM block {0:?} is not a private key in clear")]
     Label(String),
     /// The cryptographic provider does not support the key.
@@ -54,7 +54,7 @@ pub struct NodeKey {
 }
 
 impl NodeKey {
-    /// A new ECDSA key on P-256.
+    /// Generates an ECDSA key on P-256.
     pub fn generate() -> Result<NodeKey, KeyError> {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING)
             .map_err(|_| KeyError::Provider)?;
@@ -62,7 +62,7 @@ impl NodeKey {
         NodeKey::from_pkcs8(Secret::new(pkcs8.as_ref()))
     }
 
-    /// A key from its PKCS#8 DER.
+    /// Loads a key from its PKCS#8 DER.
     pub fn from_pkcs8(pkcs8: Secret) -> Result<NodeKey, KeyError> {
         let (signing, public_key) = load(PrivatePkcs8KeyDer::from(pkcs8.expose()).into())?;
         Ok(NodeKey { pkcs8: Arc::new(pkcs8), signing, public_key })
@@ -108,17 +108,17 @@ impl NodeKey {
         })))
     }
 
-    /// The key as PKCS#8 DER.
+    /// Returns the key as PKCS#8 DER.
     pub fn pkcs8(&self) -> &Secret {
         &self.pkcs8
     }
 
-    /// The key as PKCS#8 PEM, unencrypted.
+    /// Encodes the key as unencrypted PKCS#8 PEM.
     pub fn to_pem(&self) -> Zeroizing<Vec<u8>> {
         PemBlock::new(PKCS8_LABEL, self.pkcs8.expose()).encode()
     }
 
-    /// The public key: SubjectPublicKeyInfo as DER.
+    /// Returns the public key as a SubjectPublicKeyInfo in DER.
     pub fn public_key(&self) -> &[u8] {
         &self.public_key
     }
@@ -145,7 +145,7 @@ impl NodeKey {
         Ok(Csr { pem: PemBlock::new(CSR_LABEL, der).encode().to_vec().into() })
     }
 
-    /// The signature algorithm as an AlgorithmIdentifier in DER.
+    /// Returns the signature algorithm as an AlgorithmIdentifier in DER.
     pub(crate) fn signature_algorithm(&self) -> Result<Vec<u8>, KeyError> {
         let (oid, has_null) = match self.signer()?.scheme() {
             SignatureScheme::ECDSA_NISTP256_SHA256 => (signature::ECDSA_SHA256, false),
@@ -164,14 +164,15 @@ impl NodeKey {
         }))
     }
 
-    /// Signs `SEQUENCE { body, algorithm, signature over body }`, the common structure of
-    /// certificates and requests.
+    /// Signs `body`, and returns `SEQUENCE { body, algorithm, signature over body }`, the common
+    /// structure of certificates and requests.
     pub(crate) fn sign(&self, body: &[u8]) -> Result<Vec<u8>, KeyError> {
         let algorithm = self.signature_algorithm()?;
         let sign = || self.signer()?.sign(body).map_err(|_| KeyError::Provider);
         let mut signature = sign()?;
-        // A simulation cannot seed the provider's random numbers, so they must not decide the size
-        // of any message.
+        // The length of an ECDSA signature is random. A simulation cannot seed the provider's
+        // random numbers, so there the signature is repeated until it has a fixed length. Otherwise
+        // message sizes would differ between runs.
         let has_fixed_length = skep_host::simulated::current().is_some()
             && self.signer()?.scheme() == SignatureScheme::ECDSA_NISTP256_SHA256;
         while has_fixed_length && signature.len() != P256_SIGNATURE_LEN {
@@ -221,10 +222,10 @@ impl fmt::Debug for NodeKey {
 /// Why a CSR is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
-    /// Too long, or not PEM.
+    /// The request is too long, or not PEM.
     #[error("certificate request is not PEM, or longer than {CSR_LEN_MAX} bytes")]
     Pem,
-    /// Not a PKCS#10 request.
+    /// The DER is not a PKCS#10 request.
     #[error("certificate request cannot be parsed: {0}")]
     Malformed(String),
     /// The signature does not match the key in the request, or the key is not accepted.
@@ -245,7 +246,7 @@ impl Csr {
         Csr { pem }
     }
 
-    /// The PEM bytes.
+    /// Returns the request as PEM.
     pub fn pem(&self) -> &Bytes {
         &self.pem
     }
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_reads_as_it_is_written_and_does_not_print() {
+    fn a_key_round_trips_through_pem_and_is_redacted_in_debug_output() {
         let key = NodeKey::generate().unwrap();
         let again = NodeKey::from_pem(&key.to_pem()).unwrap();
         assert_eq!(again.pkcs8(), key.pkcs8());
@@ -319,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_is_refused() {
+    fn malformed_requests_are_refused() {
         for text in [
             "",
             "hello",

@@ -36,7 +36,7 @@ use pbes2::OpenError;
 
 /// SwarmKit's header: the version of the cluster object with this KEK.
 const KEK_VERSION: &str = "kek-version";
-/// Our headers.
+/// The names of Skep's own headers.
 const DATA_KEYS: &str = "skep-data-keys";
 const NEEDS_ROTATION: &str = "skep-data-keys-need-rotation";
 const DIGEST: &str = "skep-digest";
@@ -47,7 +47,7 @@ pub enum KeyFileError {
     /// A file error.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Wrong unlock key. SwarmKit's text.
+    /// The unlock key is wrong. The text is SwarmKit's.
     #[error("invalid key")]
     InvalidKey,
     /// The key file is not valid PEM.
@@ -91,7 +91,7 @@ pub enum KeyFileState {
     Absent,
     /// The key is encrypted: use [`LockedKeyFile::unlock`].
     Locked(LockedKeyFile),
-    /// Ready to use.
+    /// The key is decrypted or was never encrypted, and is ready to use.
     Open(KeyFile),
 }
 
@@ -136,7 +136,7 @@ impl KeyFile {
     pub fn open(folder: &CertificateFolder) -> Result<KeyFileState, KeyFileError> {
         let certificate = files::read(&folder.certificate())?.map(Bytes::from);
         let key = read_block(&folder.key())?;
-        // A crash may have left it incomplete; then it is not needed.
+        // A crash may have left the temporary key incomplete. In that case it is not needed.
         let next_key = read_block(&folder.next_key()).unwrap_or(None);
         let damaged = |path, what| Err(KeyFileError::Damaged { path, what });
         let certificate = match (certificate, &key, &next_key) {
@@ -166,17 +166,17 @@ impl KeyFile {
         Ok(KeyFile { folder: folder.clone(), contents: Arc::new(Mutex::new(contents)) })
     }
 
-    /// The certificate and key.
+    /// Returns the certificate and key.
     pub fn credentials(&self) -> Credentials {
         self.contents.lock().credentials.clone()
     }
 
-    /// The current KEK.
+    /// Returns the current key-encryption key.
     pub fn kek(&self) -> Kek {
         self.contents.lock().kek.clone()
     }
 
-    /// The data keys, if any.
+    /// Returns the raft log's data keys, if any.
     pub fn data_keys(&self) -> Option<DataKeys> {
         self.contents.lock().data_keys.clone()
     }
@@ -199,9 +199,9 @@ impl KeyFile {
         Ok(())
     }
 
-    /// Encrypts with another KEK, or none, if `kek` is newer than the current one. Returns whether
-    /// it was. When a cluster is locked, the data keys are marked for rotation, because the old
-    /// ones were stored in plain text. Blocks on the disk.
+    /// Rewrites the key file with another KEK, or unencrypted, if `kek` is newer than the current
+    /// one. Returns whether it was newer. When a cluster becomes locked, the data keys are marked
+    /// for rotation, because they were stored in plain text until then. Blocks on the disk.
     pub fn rotate_kek(&self, kek: Kek) -> Result<bool, KeyFileError> {
         let mut contents = self.contents.lock();
         if kek.version <= contents.kek.version {
@@ -227,8 +227,8 @@ impl KeyFile {
 }
 
 impl LockedKeyFile {
-    /// Decrypts with the cluster's unlock key. [`KeyFileError::InvalidKey`] if it is wrong; may be
-    /// retried. Blocks on the disk.
+    /// Decrypts the key file with the cluster's unlock key. Returns [`KeyFileError::InvalidKey`] if
+    /// that is wrong; the call may be retried. Blocks on the disk.
     pub fn unlock(&self, key: &UnlockKey) -> Result<KeyFile, KeyFileError> {
         self.open_with(Some(key))
     }
@@ -266,6 +266,8 @@ impl LockedKeyFile {
         kek: Option<&UnlockKey>,
         path: PathBuf,
     ) -> Result<Contents, KeyFileError> {
+        // Each known header is removed as it is read. The remaining ones are kept for other
+        // programs.
         let mut foreign = block.headers.clone();
         if let Some(expected) = foreign.remove(DIGEST) {
             let found = block_digest(block);
@@ -273,6 +275,7 @@ impl LockedKeyFile {
                 return Err(KeyFileError::Damaged { path, what: "its digest does not match" });
             }
         }
+
         let damaged = |what| KeyFileError::Damaged { path: path.clone(), what };
         let key = match (block.label.as_str(), kek) {
             (pbes2::LABEL, Some(kek)) => {
@@ -288,6 +291,7 @@ impl LockedKeyFile {
             _ => NodeKey::from_block(block)
                 .map_err(|source| KeyFileError::Key { path: path.clone(), source })?,
         };
+
         let kek = kek.filter(|_| block.label == pbes2::LABEL);
         let version = match foreign.remove(KEK_VERSION) {
             Some(text) => text.parse().map_err(|_| damaged("kek-version is no number"))?,
@@ -301,6 +305,7 @@ impl LockedKeyFile {
             ),
             None => None,
         };
+
         let credentials = Credentials::new(self.certificate.clone(), key).map_err(|source| {
             KeyFileError::Certificate { path: self.folder.certificate(), source }
         })?;
@@ -367,7 +372,8 @@ fn read_block(path: &Path) -> Result<Option<PemBlock>, KeyFileError> {
     Ok(Some(blocks.swap_remove(0)))
 }
 
-/// SHA-256 of label, headers and contents. Detects damage, not deliberate changes.
+/// Computes the SHA-256 of a block's label, headers and contents. It detects damage, not deliberate
+/// changes.
 fn block_digest(block: &PemBlock) -> String {
     let mut context = digest::Context::new(&digest::SHA256);
     let mut field = |bytes: &[u8]| {

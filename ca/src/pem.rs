@@ -12,7 +12,8 @@ use base64::{
 };
 use zeroize::Zeroizing;
 
-/// Maximum length. A key with its headers takes 1 KiB, a large bundle of roots a hundred.
+/// Maximum length of a PEM text. A key with its headers takes 1 KiB, a large bundle of roots 100
+/// KiB.
 pub const PEM_LEN_MAX: usize = 1 << 20;
 /// Maximum headers per block; ours have six.
 const HEADERS_MAX: usize = 64;
@@ -24,7 +25,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, GeneralPurposeConf
 /// Why a text is not valid PEM.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
-    /// It contains no block.
+    /// The text contains no block.
     #[error("no PEM block found")]
     Empty,
     /// More than [`PEM_LEN_MAX`] bytes.
@@ -53,7 +54,7 @@ pub struct PemBlock {
 }
 
 impl PemBlock {
-    /// A block without headers.
+    /// Creates a block without headers.
     pub fn new(label: &str, contents: impl Into<Vec<u8>>) -> PemBlock {
         PemBlock {
             label: label.to_owned(),
@@ -62,8 +63,8 @@ impl PemBlock {
         }
     }
 
-    /// Parses all blocks of a text, in order, and skips text around them. [`PemError::Empty`] if
-    /// there is none.
+    /// Parses all blocks of a text, in order, and skips text around them. Returns
+    /// [`PemError::Empty`] if there is none.
     pub fn decode_all(text: &[u8]) -> Result<Vec<PemBlock>, PemError> {
         if text.len() > PEM_LEN_MAX {
             return Err(PemError::TooLong(text.len()));
@@ -111,7 +112,7 @@ impl std::fmt::Debug for PemBlock {
     }
 }
 
-/// The label of a line like `-----BEGIN X-----`.
+/// Returns the label of a line like `-----BEGIN X-----`.
 fn boundary<'a>(line: &'a [u8], prefix: &str) -> Option<&'a str> {
     let label = line.strip_prefix(prefix.as_bytes())?.strip_suffix(b"-----")?;
     std::str::from_utf8(label).ok()
@@ -124,6 +125,7 @@ fn decode_block<'a>(
     let label = label.to_owned();
     let mut headers = BTreeMap::new();
     let mut encoded = Zeroizing::new(Vec::new());
+
     for line in lines {
         if let Some(end) = boundary(line, "-----END ") {
             if end != label {
@@ -133,6 +135,7 @@ fn decode_block<'a>(
                 BASE64.decode(&*encoded).map_err(|_| PemError::Contents(label.clone()))?;
             return Ok(PemBlock { label, headers, contents: Zeroizing::new(contents) });
         }
+
         // Base64 has no colon, so this is a header; headers come first.
         if line.contains(&b':') {
             let text = std::str::from_utf8(line).map_err(|_| PemError::Header(label.clone()))?;
@@ -154,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_with_headers_reads_as_it_is_written() {
+    fn a_block_with_headers_round_trips() {
         let mut block = PemBlock::new("PRIVATE KEY", (0..=255u8).collect::<Vec<_>>());
         block.headers.insert("raft-dek".into(), "AAAA==".into());
         block.headers.insert("kek-version".into(), "17".into());
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pem_is_named() {
+    fn malformed_pem_gives_a_specific_error() {
         let x = || "X".to_owned();
         for (text, error) in [
             ("", PemError::Empty),

@@ -22,7 +22,8 @@ use crate::{
     tls::SecurityError,
 };
 
-/// A role change arrives as several events. Wait for all of them before the request.
+/// Delay before an urgent renewal. A role change arrives as several events, and all should arrive
+/// before the request.
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// Why a renewal failed. It will be retried.
@@ -31,10 +32,10 @@ pub enum RenewError {
     /// No certificate was obtained.
     #[error(transparent)]
     Enroll(#[from] EnrollError),
-    /// Storing it failed.
+    /// The new certificate could not be stored.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
-    /// It was rejected.
+    /// The new certificate was rejected by this node's TLS configuration.
     #[error(transparent)]
     Security(#[from] SecurityError),
     /// The cluster has not granted the role yet.
@@ -72,7 +73,8 @@ impl Renewals {
         self.0.send_modify(|request| request.forced += 1);
     }
 
-    /// Renews until the certificate has this role. No effect if it was requested before.
+    /// Makes the loop renew until the certificate has this role. Has no effect if this role is
+    /// expected already.
     pub fn expect_role(&self, role: Role) {
         self.0.send_if_modified(|request| request.role.replace(role) != Some(role));
     }
@@ -97,6 +99,7 @@ pub async fn run(
         let urgent = request.forced != served || wants_role;
         let (not_before, not_after) = security.credentials().validity();
         let now = security.clock().now();
+
         let pause = async {
             match backoff.failures() {
                 // A short delay on tokio's timer. The other deadlines are wall-clock dates.
@@ -112,6 +115,7 @@ pub async fn run(
                 _ => security.clock().sleep(backoff.delay(rand::random())).await,
             }
         };
+
         tokio::select! {
             () = pause => {}
             _ = requests.changed() => {
@@ -119,6 +123,7 @@ pub async fn run(
                 continue;
             }
         }
+
         let remote_only = backoff.failures() > 0;
         match renew(&security, key_file.as_ref(), &*managers, remote_only, request.role).await {
             Ok(()) => {
@@ -164,13 +169,13 @@ pub async fn renew(
 /// Why a new root was not adopted.
 #[derive(Debug, thiserror::Error)]
 pub enum AdoptRootError {
-    /// It is not a valid root.
+    /// The announced root is not valid.
     #[error("the swarm's new root CA cannot be used")]
     Root(#[from] RootError),
-    /// This node's certificate is not valid under it.
+    /// This node's certificate is not valid under the new root.
     #[error("the swarm's new root CA does not cover this node's certificate")]
     Security(#[from] SecurityError),
-    /// Storing it failed.
+    /// The new root could not be stored.
     #[error(transparent)]
     File(#[from] FileError),
 }

@@ -37,10 +37,10 @@ pub enum RootError {
     /// The certificates cannot be parsed.
     #[error("root CA bundle cannot be read")]
     Certificate(#[from] CertificateError),
-    /// A certificate that is not a CA certificate.
+    /// The certificate at this position of the bundle is not a CA certificate.
     #[error("certificate {0} of the root CA bundle is not a CA certificate")]
     NotCa(usize),
-    /// Expired, or not valid yet.
+    /// The certificate at this position has expired, or is not valid yet.
     #[error(
         "certificate {0} of the root CA bundle is not valid now; check its dates and this machine's clock"
     )]
@@ -85,7 +85,7 @@ pub enum VerifyError {
     /// The chain is empty.
     #[error("certificate chain is empty")]
     Empty,
-    /// Not signed by this root, expired, or not a node certificate.
+    /// The certificate is not signed by this root, has expired, or is not a node certificate.
     #[error("certificate does not verify under the root CA: {0}")]
     Untrusted(String),
 }
@@ -166,7 +166,8 @@ impl RootCa {
         trusted.with_signer(Signer::from_pem(certificate, key, intermediates)?, now)
     }
 
-    /// Adds a signer. What it signs must be trusted under this root.
+    /// Adds a signer, after checking that the certificates it signs would be trusted under this
+    /// root.
     pub fn with_signer(mut self, signer: Signer, now: SystemTime) -> Result<RootCa, RootError> {
         signer.check_trusted_by(&self, now)?;
         self.signer = Some(Arc::new(signer));
@@ -179,22 +180,22 @@ impl RootCa {
         self
     }
 
-    /// The PEM bundle, unchanged.
+    /// Returns the PEM bundle, exactly as it was loaded.
     pub fn pem(&self) -> &Bytes {
         &self.pem
     }
 
-    /// Digest of the PEM bundle.
+    /// Returns the digest of the PEM bundle.
     pub fn digest(&self) -> RootDigest {
         self.digest
     }
 
-    /// The certificates; at least one.
+    /// Returns the bundle's certificates; there is at least one.
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }
 
-    /// The signer, if present.
+    /// Returns the signer, if this node has the root's key.
     pub fn signer(&self) -> Option<&Signer> {
         self.signer.as_deref()
     }
@@ -239,8 +240,8 @@ impl RootCa {
             .map_err(|error| VerifyError::Untrusted(error.to_string()))
     }
 
-    /// The certificate that signed the leaf of `chain`: one of its intermediates, or one of this
-    /// root's.
+    /// Finds the certificate that signed the leaf of `chain`, among the chain's intermediates and
+    /// this root's certificates.
     pub fn issuer_of<'a>(&'a self, chain: &'a [Certificate]) -> Option<&'a Certificate> {
         let (leaf, intermediates) = chain.split_first()?;
         intermediates
@@ -265,7 +266,7 @@ impl std::fmt::Debug for RootCa {
     }
 }
 
-/// A random positive number that takes exactly 20 bytes.
+/// Generates a serial number: a random positive number that takes exactly 20 bytes.
 fn random_serial() -> [u8; SERIAL_LEN] {
     let mut serial = [0; SERIAL_LEN];
     aws_lc_rs::rand::fill(&mut serial).expect("the system's random source works");

@@ -15,24 +15,24 @@ impl Secret {
         Secret(Zeroizing::new(bytes.into()))
     }
 
-    /// `len` random bytes.
+    /// Generates `len` random bytes.
     pub fn random(len: usize) -> Secret {
         let mut bytes = Zeroizing::new(vec![0; len]);
         aws_lc_rs::rand::fill(&mut bytes).expect("the system's random source works");
         Secret(bytes)
     }
 
-    /// The secret bytes. The name makes uses easy to find in a review.
+    /// Returns the secret bytes. The name makes uses easy to find in a review.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 
-    /// Length in bytes.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it is empty.
+    /// Returns whether the secret is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -63,6 +63,7 @@ pub(crate) fn verify(
 ) -> Result<(), SignatureError> {
     check_key(key)?;
     let signed_with = oid(&algorithm.algorithm).ok_or(SignatureError::Algorithm)?;
+
     let verification: &'static dyn VerificationAlgorithm =
         match (oid(&key.algorithm.algorithm).as_deref(), signed_with.as_slice()) {
             (Some(RSA), RSA_SHA256) => &signature::RSA_PKCS1_2048_8192_SHA256,
@@ -82,6 +83,7 @@ pub(crate) fn verify(
             },
             _ => return Err(SignatureError::Algorithm),
         };
+
     UnparsedPublicKey::new(verification, &key.subject_public_key.data)
         .verify(message, signature)
         .map_err(|_| SignatureError::Mismatch)
@@ -97,7 +99,7 @@ pub(crate) fn check_algorithm(algorithm: &AlgorithmIdentifier<'_>) -> Result<(),
     }
 }
 
-/// The accepted curve of an elliptic-curve key.
+/// Returns the curve of an elliptic-curve key, if it is an accepted one.
 fn curve(key: &SubjectPublicKeyInfo<'_>) -> Option<Vec<u64>> {
     let parameters = key.algorithm.parameters.as_ref()?.as_oid().ok()?;
     oid(&parameters).filter(|curve| [P256, P384, P521].contains(&curve.as_slice()))

@@ -15,13 +15,13 @@ use tokio::net::TcpStream;
 /// lossy connection.
 pub const UNACKED_MAX: Duration = Duration::from_secs(15);
 
-/// Time without traffic before the first keepalive probe …
+/// Time without traffic before the first keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// … and between further ones. Several must fit into [`UNACKED_MAX`], which counts from the last
-/// traffic, or one lost packet would end the connection.
+/// Interval between further keepalive probes. Several must fit into [`UNACKED_MAX`], which counts
+/// from the last traffic, or one lost packet would end the connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sets the timeouts of a connection: see the module.
+/// Enables keepalive probes on a connection, and limits how long data may stay unacknowledged.
 pub fn set(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
     sockopt::set_socket_keepalive(stream, true)?;

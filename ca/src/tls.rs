@@ -39,7 +39,7 @@ pub enum PeerName {
 }
 
 impl PeerName {
-    /// The name for TLS.
+    /// Returns the server name to verify in the TLS handshake.
     pub fn server_name(self) -> ServerName<'static> {
         let name = match self {
             PeerName::Manager => MANAGER,
@@ -74,7 +74,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// From a PEM chain, leaf first, and the leaf's key. [`SecurityConfig`] verifies the chain.
+    /// Builds credentials from a PEM chain, leaf first, and the leaf's key. The chain is verified
+    /// later, by [`SecurityConfig`].
     pub fn new(chain_pem: Bytes, key: NodeKey) -> Result<Credentials, SecurityError> {
         let chain = Certificate::from_pem(&chain_pem)
             .map_err(|error| VerifyError::Untrusted(error.to_string()))?;
@@ -87,32 +88,32 @@ impl Credentials {
         Ok(Credentials { pem: chain_pem, chain: chain.into(), identity, key, certified })
     }
 
-    /// The PEM chain, unchanged.
+    /// Returns the PEM chain, exactly as it was loaded.
     pub fn pem(&self) -> &Bytes {
         &self.pem
     }
 
-    /// The chain, leaf first.
+    /// Returns the parsed chain, leaf first.
     pub fn chain(&self) -> &[Certificate] {
         &self.chain
     }
 
-    /// The identity in the leaf.
+    /// Returns the identity in the leaf.
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// The key.
+    /// Returns the leaf's private key.
     pub fn key(&self) -> &NodeKey {
         &self.key
     }
 
-    /// Start and end of the leaf's validity period.
+    /// Returns the start and end of the leaf's validity period.
     pub fn validity(&self) -> (SystemTime, SystemTime) {
         (self.chain[0].not_before, self.chain[0].not_after)
     }
 
-    /// Whether `now` is within that period.
+    /// Returns whether `now` is within the leaf's validity period.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         self.chain[0].is_valid_at(now)
     }
@@ -150,7 +151,7 @@ struct Current {
     tls_info: NodeTlsInfo,
 }
 
-/// The trusted root bundle, and the issuer of the node's certificate.
+/// Builds a node's TLS information: the trusted root bundle, and the issuer of its certificate.
 fn tls_info(root: &RootCa, credentials: &Credentials) -> NodeTlsInfo {
     let issuer = root.issuer_of(credentials.chain());
     NodeTlsInfo {
@@ -190,28 +191,28 @@ impl SecurityConfig {
         Ok(SecurityConfig { inner, server, client })
     }
 
-    /// This node's current identity.
+    /// Returns this node's current identity.
     pub fn identity(&self) -> Identity {
         self.inner.load().credentials.identity
     }
 
-    /// The current certificate and key.
+    /// Returns the current certificate and key.
     pub fn credentials(&self) -> Credentials {
         self.inner.load().credentials.clone()
     }
 
-    /// The current root.
+    /// Returns the current root.
     pub fn root(&self) -> RootCa {
         self.inner.load().root.clone()
     }
 
-    /// The clock for certificate validity.
+    /// Returns the clock that certificate validity is checked against.
     pub fn clock(&self) -> &Clock {
         &self.inner.clock
     }
 
-    /// The TLS information for the node description: the trusted root bundle, and the issuer of the
-    /// certificate.
+    /// Returns the TLS information for the node description: the trusted root bundle, and the
+    /// issuer of the certificate.
     pub fn tls_info(&self) -> NodeTlsInfo {
         self.inner.load().tls_info.clone()
     }
@@ -241,33 +242,33 @@ impl SecurityConfig {
         Ok(())
     }
 
-    /// Counts the replacements of the certificate or root.
+    /// Returns a receiver of a counter that increases whenever the certificate or root is replaced.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.inner.changed.subscribe()
     }
 
-    /// Resolves when the certificate or root has been replaced since the call. Safe to drop.
+    /// Resolves when the certificate or root has been replaced since the call. Cancel-safe.
     pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.watch();
         changes.mark_unchanged();
         async move {
-            // No one can replace it any more.
+            // An error means that the configuration was dropped, so it will never change.
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// The configuration for listeners: TLS 1.2 and later, ALPN h2, this node's certificate for any
-    /// requested name, optional client certificates. No session resumption, because a resumed
-    /// session would not be verified again after a rotation.
+    /// Returns the configuration for listeners: TLS 1.2 and later, ALPN h2, this node's certificate
+    /// for any requested name, optional client certificates. Session resumption is off, because a
+    /// resumed session would not be verified again after a rotation.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }
 
-    /// The configuration for connections to managers: presents this node's certificate, and
-    /// verifies the manager's under the current root. The caller chooses the name to verify: see
-    /// [`PeerName`].
+    /// Returns the configuration for connections to managers. It presents this node's certificate,
+    /// and verifies the manager's under the current root. The caller chooses the name to verify:
+    /// see [`PeerName`].
     pub fn client_config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }

@@ -37,8 +37,8 @@ impl RootDigest {
         format!("{:0>DIGEST_LEN$}", base36(&self.0))
     }
 
-    /// The inverse of [`RootDigest::base36`]; `None` if the text is not a 256-bit number of 50
-    /// digits.
+    /// Parses the output of [`RootDigest::base36`]. Returns `None` if the text is not a 256-bit
+    /// number of 50 digits.
     fn from_base36(text: &str) -> Option<RootDigest> {
         if text.len() != DIGEST_LEN {
             return None;
@@ -61,7 +61,7 @@ impl RootDigest {
 }
 
 impl fmt::Display for RootDigest {
-    /// `sha256:<hex>`, as SwarmKit stores it in the cluster object.
+    /// Formats the digest as `sha256:<hex>`, as SwarmKit stores it in the cluster object.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("sha256:")?;
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -99,24 +99,24 @@ impl JoinToken {
         JoinToken { text: Secret::new(text), root, fips }
     }
 
-    /// Digest of the root that the node must find.
+    /// Returns the digest that the downloaded root must have.
     pub fn root(&self) -> RootDigest {
         self.root
     }
 
-    /// Whether the cluster requires FIPS.
+    /// Returns whether the cluster requires FIPS.
     pub fn requires_fips(&self) -> bool {
         self.fips
     }
 
-    /// The token as text. Anyone who has it can join.
+    /// Returns the token as text. Anyone who has it can join.
     pub fn expose(&self) -> &str {
         std::str::from_utf8(self.text.expose()).expect("tokens are checked to be ASCII")
     }
 }
 
-/// Whether the presented token equals the stored one, in constant time. If no token is stored, none
-/// is accepted.
+/// Returns whether the presented token equals the stored one, compared in constant time. If no
+/// token is stored, none is accepted.
 pub fn matches(stored: &str, presented: &str) -> bool {
     !stored.is_empty() && bool::from(stored.as_bytes().ct_eq(presented.as_bytes()))
 }
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_refused() {
+    fn malformed_tokens_are_refused() {
         let digest = "0".repeat(50);
         let secret = "a".repeat(25);
         let too_big = "z".repeat(50);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_tokens_are_compared_and_an_empty_one_opens_nothing() {
+    fn whole_tokens_are_compared_and_an_empty_one_never_matches() {
         assert!(matches("SWMTKN-1-a-b", "SWMTKN-1-a-b"));
         assert!(!matches("SWMTKN-1-a-b", "SWMTKN-1-a-c"));
         assert!(!matches("SWMTKN-1-a-b", "SWMTKN-1-a-"));

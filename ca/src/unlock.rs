@@ -23,23 +23,23 @@ pub struct InvalidUnlockKey;
 pub struct UnlockKey(Secret);
 
 impl UnlockKey {
-    /// A new random key.
+    /// Generates a random key.
     pub fn generate() -> UnlockKey {
         UnlockKey(Secret::random(KEY_LEN))
     }
 
-    /// A key from its raw bytes, as sent by a manager; `None` if they are empty, because the
-    /// cluster is not locked.
+    /// Creates a key from its raw bytes, as sent by a manager. Returns `None` if they are empty,
+    /// which means that the cluster is not locked.
     pub fn from_raw(bytes: &[u8]) -> Option<UnlockKey> {
         (!bytes.is_empty()).then(|| UnlockKey(Secret::new(bytes)))
     }
 
-    /// The raw bytes: used for encryption, and stored in the cluster object.
+    /// Returns the raw bytes, which are used for encryption and stored in the cluster object.
     pub fn raw(&self) -> &Secret {
         &self.0
     }
 
-    /// The key as text. Anyone who has it can decrypt the managers' files.
+    /// Returns the key as text. Anyone who has it can decrypt the managers' files.
     pub fn expose(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(String::with_capacity(PREFIX.len() + KEY_LEN_MAX * 2));
         text.push_str(PREFIX);
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_reads_as_it_is_written() {
+    fn a_key_round_trips_through_its_text() {
         let key = UnlockKey::generate();
         let text = key.expose();
         assert_eq!(text.len(), "SWMKEY-1-".len() + 43);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn malformed_unlock_keys_are_refused() {
         let long = format!("SWMKEY-1-{}", "A".repeat(KEY_LEN_MAX + 4));
         for text in ["", "SWMKEY-1-", "SWMKEY-2-AAAA", "SWMKEY-1-AA=", "SWMKEY-1-a b", &long] {
             assert_eq!(text.parse::<UnlockKey>(), Err(InvalidUnlockKey), "{text}");

@@ -32,11 +32,13 @@ const EXTENDED_KEY_USAGE: &[u64] = &[2, 5, 29, 37];
 const SERVER_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 
-/// The AKI's OID as DER contents, to recognize it among copied extensions.
+/// The OID of the authority key identifier as DER contents, to recognize it among copied
+/// extensions.
 const AUTHORITY_KEY_ID_DER: &[u8] = &[0x55, 0x1d, 0x23];
-/// digitalSignature and keyEncipherment, and the number of bits.
+/// The key usage of a node certificate, digitalSignature and keyEncipherment, and its length in
+/// bits.
 const LEAF_USAGE: (u8, usize) = (0b1010_0000, 3);
-/// keyCertSign and cRLSign.
+/// The key usage of a root, keyCertSign and cRLSign, and its length in bits.
 const ROOT_USAGE: (u8, usize) = (0b0000_0110, 7);
 
 /// The contents of a node's certificate, except the issuer.
@@ -65,6 +67,7 @@ pub(crate) fn leaf(
     let mut names = vec![role.organizational_unit(), node_id.as_str()];
     // Managers accept certificate requests under this name.
     names.extend((role == Role::Manager).then_some(CA));
+
     let extensions = yasna::construct_der_seq(|list| {
         key_usage(list, LEAF_USAGE);
         extension(list, EXTENDED_KEY_USAGE, false, |writer| {
@@ -87,6 +90,7 @@ pub(crate) fn leaf(
             });
         });
     });
+
     let body = Body {
         serial: leaf.serial,
         issuer: &issuer.subject,
@@ -196,7 +200,7 @@ impl Body<'_> {
     }
 }
 
-/// A distinguished name with one attribute per RDN.
+/// Encodes a distinguished name with one attribute per RDN.
 fn name(attributes: &[(&[u64], &str)]) -> Vec<u8> {
     yasna::construct_der(|writer| {
         writer.write_sequence(|rdns| {
@@ -216,7 +220,8 @@ fn name(attributes: &[(&[u64], &str)]) -> Vec<u8> {
     })
 }
 
-/// The character set of PrintableString (X.680), as far as ids need it.
+/// Returns whether a byte is in the character set of PrintableString (X.680), as far as ids need
+/// it.
 fn is_printable(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b' ')
 }
@@ -255,8 +260,8 @@ fn subject_key_id(list: &mut DERWriterSeq<'_>, public_key: &[u8]) {
     extension(list, SUBJECT_KEY_ID, false, |writer| writer.write_bytes(&id));
 }
 
-/// The issuer's key identifier. An issuer without one (version 1, or unusual) is identified by its
-/// subject only.
+/// Writes the issuer's key identifier as an extension. An issuer without one (version 1, or
+/// unusual) is identified by its subject only.
 fn authority_key_id(list: &mut DERWriterSeq<'_>, issuer: &Certificate) {
     let Some(id) = &issuer.subject_key_id else { return };
     extension(list, AUTHORITY_KEY_ID, false, |writer| {
@@ -266,7 +271,8 @@ fn authority_key_id(list: &mut DERWriterSeq<'_>, issuer: &Certificate) {
     });
 }
 
-/// SHA-1 of the public key's bits (RFC 5280, 4.2.1.2). An identifier, not a security feature.
+/// Computes a key identifier: the SHA-1 of the public key's bits (RFC 5280, 4.2.1.2). It is not a
+/// security feature.
 fn key_id(public_key: &[u8]) -> Vec<u8> {
     use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
     let bits = x509_parser::x509::SubjectPublicKeyInfo::from_der(public_key)
@@ -275,7 +281,8 @@ fn key_id(public_key: &[u8]) -> Vec<u8> {
     digest(&SHA1_FOR_LEGACY_USE_ONLY, &bits).as_ref().to_vec()
 }
 
-/// UTCTime until 2049, then GeneralizedTime (RFC 5280, 4.1.2.5), in seconds.
+/// Writes a time in whole seconds: as UTCTime until 2049, then as GeneralizedTime (RFC 5280,
+/// 4.1.2.5).
 fn write_time(writer: DERWriter<'_>, time: SystemTime) {
     let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let time = i64::try_from(seconds)
@@ -306,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_is_byte_for_byte_what_docker_would_have_had_signed() {
+    fn the_signed_part_of_a_leaf_equals_dockers_byte_for_byte() {
         let root = &Certificate::from_pem(ROOT).unwrap()[0];
         let docker = &Certificate::from_pem(NODE).unwrap()[0];
         let ours = leaf(

@@ -1,12 +1,13 @@
-//! Whether the date can be trusted.
+//! Detects jumps of the system date, to decide whether the date can be trusted.
 //!
 //! A machine can start with a wrong date, or get one later, until NTP corrects it. A jump is a
-//! difference between the date and the time that has passed. What follows depends on the work:
+//! change of the date that does not match the elapsed time. The reaction depends on the work:
 //!
-//! - Whatever deletes by date waits until the date [has settled](DateWatch::is_settled).
-//! - Whatever restarts by date waits while it [has just jumped](DateWatch::has_just_jumped).
-//! - Whatever sleeps until a stored time starts again when it [has jumped](DateWatch::jumped).
-//! - Whatever cannot wait reads a [`SteadyClock`], which ignores a jump until the new date lasts.
+//! - Work that deletes by date waits until the date [has settled](DateWatch::is_settled).
+//! - Work that restarts by date waits while the date [has just jumped](DateWatch::has_just_jumped).
+//! - Work that sleeps until a stored time starts over when the date
+//!   [has jumped](DateWatch::jumped).
+//! - Work that cannot wait reads a [`SteadyClock`], which ignores a jump until the new date lasts.
 
 mod series;
 mod steady_clock;
@@ -19,19 +20,20 @@ use self::series::Series;
 pub use self::steady_clock::SteadyClock;
 use crate::Clock;
 
-/// Clocks that differ by less are both taken to be right, as for certificates. A stored time that
-/// is further in the future comes from a wrong date.
+/// The clock skew that is tolerated, as for certificates. A stored time that is further in the
+/// future was written at a wrong date.
 pub const TOLERANCE_SECONDS: i64 = 3600;
 /// How long a date must run without a jump before anything is deleted by it.
 pub const SETTLE_DELAY: Duration = Duration::from_secs(10 * 60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Whether a stored time, in Unix seconds, was written at a date that was ahead.
+/// Returns whether a stored time is so far ahead of `now` that it must have been written at a wrong
+/// date. Both are Unix seconds.
 pub fn is_from_future(stored: i64, now: i64) -> bool {
     stored > now.saturating_add(TOLERANCE_SECONDS)
 }
 
-/// Compares a clock with the time that passes.
+/// Detects jumps of a clock by comparing it with the elapsed time.
 pub struct DateWatch {
     clock: Clock,
     /// The readings since the start or the last jump.
@@ -40,22 +42,23 @@ pub struct DateWatch {
 }
 
 impl DateWatch {
-    /// Starts with a date that has not settled.
+    /// Starts watching a clock. Its date has not settled yet.
     pub fn new(clock: Clock) -> DateWatch {
         DateWatch { series: Series::begin(&clock), clock, has_ever_jumped: false }
     }
 
-    /// Whether the date has run without a jump for [`SETTLE_DELAY`].
+    /// Returns whether the date has run without a jump for [`SETTLE_DELAY`].
     pub fn is_settled(&mut self) -> bool {
         !self.has_jumped() && self.series.length >= SETTLE_DELAY
     }
 
-    /// Whether the date has jumped, and has not settled since. The start counts as no jump.
+    /// Returns whether the date has jumped, and has not settled since. The start does not count as
+    /// a jump.
     pub fn has_just_jumped(&mut self) -> bool {
         !self.is_settled() && self.has_ever_jumped
     }
 
-    /// Resolves within a minute of the next jump. Safe to drop.
+    /// Waits for the next jump, which is noticed within a minute. Cancel-safe.
     pub async fn jumped(&mut self) {
         while !self.has_jumped() {
             sleep(CHECK_INTERVAL).await;

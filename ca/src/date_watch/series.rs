@@ -1,4 +1,4 @@
-//! Tells a jump of the date from time that has passed.
+//! Distinguishes a jump of the date from elapsed time.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,7 +21,8 @@ impl Series {
         Series { length: Duration::ZERO, last_date: clock.now(), last_read_at: Instant::now() }
     }
 
-    /// Reads the clock again. `None` if the date is further than `tolerance` from the expected one.
+    /// Reads the clock again, and returns the extended series. Returns `None` if the date is
+    /// further than `tolerance` from the expected one.
     pub fn continued(self, clock: &Clock, tolerance: Duration) -> Option<Series> {
         let next = Series { length: self.length + self.elapsed(clock), ..Series::begin(clock) };
         let difference = next.last_date.duration_since(self.expected_date(clock));
@@ -29,7 +30,7 @@ impl Series {
         (difference <= tolerance).then_some(next)
     }
 
-    /// The date that the clock would show now without a jump.
+    /// Returns the date that the clock would show now without a jump.
     pub fn expected_date(&self, clock: &Clock) -> SystemTime {
         self.last_date + self.elapsed(clock)
     }

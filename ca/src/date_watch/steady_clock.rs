@@ -1,4 +1,4 @@
-//! The time of day, without the jumps of a date that is wrong for a moment.
+//! A wall clock that ignores jumps to a date that is wrong only briefly.
 
 use std::{
     sync::Arc,
@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use super::series::Series;
 use crate::Clock;
 
-/// Its times are used to measure outages of seconds, so a small jump counts too.
+/// The largest deviation that does not count as a jump. It is small, because this clock's times are
+/// used to measure outages of seconds.
 const TOLERANCE: Duration = Duration::from_secs(10);
 /// A new date is accepted when it has lasted as long as the previous one, within these limits. So
 /// the correction of a date that was wrong since the start is accepted soon.
@@ -31,7 +32,7 @@ impl State {
         State { accepted, doubted: None }
     }
 
-    /// The state after another reading.
+    /// Reads the clock, and returns the new state.
     fn next(self, clock: &Clock) -> State {
         let last = self.doubted.unwrap_or(self.accepted);
         if last.last_read_at.elapsed() >= READING_TIMEOUT {
@@ -60,18 +61,18 @@ pub struct SteadyClock {
 }
 
 impl SteadyClock {
-    /// The date of the first reading is accepted.
+    /// Creates a steady clock. It accepts the date of its first reading.
     pub fn new(clock: Clock) -> SteadyClock {
         SteadyClock { clock, state: Arc::default() }
     }
 
-    /// The time in Unix seconds.
+    /// Returns the time in Unix seconds, according to the accepted date.
     pub fn now(&self) -> i64 {
         let date = self.read().accepted.expected_date(&self.clock);
         date.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed()
     }
 
-    /// For how long the machine has had a date that is not accepted yet.
+    /// Returns for how long the machine has had a date that is not accepted yet, if it has one.
     pub fn doubted_for(&self) -> Option<Duration> {
         self.read().doubted.map(|doubted| doubted.length)
     }

@@ -28,9 +28,9 @@ const SEALED: u8 = 1;
 /// The current data key, and those that older parts of the log are still encrypted with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataKeys {
-    /// Encrypts new data.
+    /// The key that encrypts new data.
     pub current: Secret,
-    /// Only decrypt.
+    /// Earlier keys, which are only used to decrypt.
     pub older: Vec<Secret>,
     /// The current key was stored in plain text while the cluster was not locked, and must be
     /// replaced.
@@ -38,14 +38,14 @@ pub struct DataKeys {
 }
 
 impl DataKeys {
-    /// A single random key.
+    /// Generates a set with a single random key.
     pub fn generate() -> DataKeys {
         let current = Secret::random(DATA_KEY_LEN);
         DataKeys { current, older: Vec::new(), needs_rotation: false }
     }
 
-    /// Adds a new current key, and keeps the previous ones. `None` if there are [`DATA_KEYS_MAX`]
-    /// already.
+    /// Returns a copy with a new current key, which keeps the previous ones. Returns `None` if
+    /// there are [`DATA_KEYS_MAX`] already.
     pub fn rotated(&self) -> Option<DataKeys> {
         if self.older.len() + 1 >= DATA_KEYS_MAX {
             return None;
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_read_as_they_are_written_with_the_right_kek_only() {
+    fn keys_round_trip_with_the_right_kek_only() {
         let kek = UnlockKey::generate();
         let keys = DataKeys::generate().rotated().unwrap().rotated().unwrap();
         for used in [None, Some(&kek)] {

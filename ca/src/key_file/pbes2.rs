@@ -54,12 +54,14 @@ pub(crate) fn seal(pkcs8: &Secret, passphrase: &Secret) -> Vec<u8> {
     aws_lc_rs::rand::fill(&mut iv).expect("the system's random source works");
     let parameters =
         Parameters { prf: pbkdf2::PBKDF2_HMAC_SHA1, salt: salt.to_vec(), rounds: ROUNDS, iv };
+
     // Reserve space for the padding, so that the plain key is never copied to a larger buffer.
     let mut sealed = Zeroizing::new(Vec::with_capacity(pkcs8.len() + IV_LEN));
     sealed.extend_from_slice(pkcs8.expose());
     PaddedBlockEncryptingKey::cbc_pkcs7(key(&parameters, passphrase))
         .and_then(|key| key.less_safe_encrypt(&mut *sealed, EncryptionContext::Iv128(iv.into())))
         .expect("AES-256-CBC takes every length");
+
     yasna::construct_der(|writer| {
         writer.write_sequence(|file| {
             file.next().write_sequence(|scheme| {
@@ -130,6 +132,7 @@ fn read_parameters(reader: BERReader<'_, '_>) -> ASN1Result<Parameters> {
                             Ok(oid)
                         })
                     })?;
+
                     if key_len.is_some_and(|len| len as usize != AES_256_KEY_LEN)
                         || salt.len() > SALT_LEN_MAX
                         || rounds > ROUNDS_MAX
@@ -144,6 +147,7 @@ fn read_parameters(reader: BERReader<'_, '_>) -> ASN1Result<Parameters> {
                     Ok((prf, salt, NonZeroU32::new(rounds).ok_or_else(invalid)?))
                 })
             })?;
+
             let iv = parts.next().read_sequence(|cipher| {
                 expect(cipher.next().read_oid()?, AES_256_CBC)?;
                 cipher.next().read_bytes()
@@ -159,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_opens_with_its_passphrase_only() {
+    fn a_key_decrypts_with_its_passphrase_only() {
         let passphrase = Secret::random(32);
         for len in [0, 1, 15, 16, 17, 138] {
             let clear = Secret::random(len);
@@ -171,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_mad_parameters_are_malformed_or_open_to_something_else() {
+    fn a_damaged_file_never_decrypts_to_the_original_key() {
         let (passphrase, clear) = (Secret::random(32), Secret::random(100));
         let sealed = seal(&clear, &passphrase);
         for at in 0..sealed.len() {

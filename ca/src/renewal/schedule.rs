@@ -9,11 +9,12 @@ use crate::backoff::Policy;
 const EARLIEST: f64 = 0.5;
 const LATEST: f64 = 0.8;
 
-/// Retries of a failed renewal.
+/// The backoff between retries of a failed renewal.
 pub(crate) const BACKOFF: Policy =
     Policy { jitter: 0.5, ..Policy::doubling(Duration::from_secs(5), Duration::from_secs(3600)) };
 
-/// Time from `now` until the next renewal; zero if it is overdue. `random` is uniform in 0..1.
+/// Returns the time from `now` until the next renewal; zero if it is overdue. `random` must be
+/// uniform in 0..1.
 pub fn until_renewal(
     not_before: SystemTime,
     not_after: SystemTime,
@@ -34,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_falls_between_half_and_four_fifths_of_a_life() {
+    fn renewal_falls_between_half_and_four_fifths_of_the_lifetime() {
         let hours = |h: u64| Duration::from_secs(h * 3600);
         for (now, random, expected) in [
             (0, 0.0, hours(50)),

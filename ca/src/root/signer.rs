@@ -29,7 +29,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// The key must match the certificate.
+    /// Creates a signer. Fails if the key does not match the certificate.
     pub fn new(
         certificate: Certificate,
         key: NodeKey,
@@ -51,12 +51,12 @@ impl Signer {
         Signer::new(certificates.swap_remove(0), NodeKey::from_pem(key)?, intermediates)
     }
 
-    /// The signing certificate.
+    /// Returns the signing certificate.
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// The signing key.
+    /// Returns the signing key.
     pub fn key(&self) -> &NodeKey {
         &self.key
     }
@@ -98,6 +98,7 @@ impl Signer {
         if root.certificates().iter().any(same) {
             return Ok(());
         }
+
         let untrusted = |why: String| RootError::SignerUntrusted(why);
         let intermediates = match Certificate::from_pem(&self.intermediates) {
             Ok(intermediates) => intermediates,
@@ -108,6 +109,7 @@ impl Signer {
             .iter()
             .find(|c| same(c))
             .ok_or_else(|| untrusted("no intermediate certifies its key".to_owned()))?;
+
         // Each step uses another intermediate, so there are at most as many steps as intermediates.
         for _ in 0..=intermediates.len() {
             if !at.is_valid_at(now) {

@@ -18,7 +18,7 @@ const VALIDITY_LEFT_MIN: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Why a change of the CA settings is rejected. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RotationRefusal {
-    /// A key without its certificate.
+    /// A key was given without its certificate.
     #[error("a signing CA key was given without its certificate; give the certificate, too")]
     KeyWithoutCertificate,
     /// The certificate is not a valid root.
@@ -27,10 +27,10 @@ pub enum RotationRefusal {
     /// The key is invalid, or does not match the certificate.
     #[error("the signing CA key cannot be used: {0}")]
     Key(String),
-    /// More than one certificate.
+    /// More than one certificate was given.
     #[error("the signing CA certificate must be a single certificate; {0} were given")]
     ManyCertificates(usize),
-    /// Less than a year of validity left.
+    /// The certificate has less than a year of validity left.
     #[error(
         "the signing CA certificate expires too soon: it must be valid for at least another year"
     )]
@@ -150,11 +150,13 @@ pub fn decide(
             step: RotationStep::Install(with_current_key(current, config)),
         });
     }
+
     if !has_key(&current.ca_key) {
         let reach =
             external.signing_for(&current_certificates, &current.ca_cert, WhichRoot::Current)?;
         must_reach.push(reach);
     }
+
     let Some(desired) = desired else {
         if current.last_forced_rotation != config.force_rotate {
             return Ok(RotationPlan { must_reach, step: RotationStep::Generate });
@@ -177,6 +179,8 @@ pub fn decide(
             step: RotationStep::Install(with_current_key(current, config)),
         });
     }
+
+    // The requested root is already the target of the rotation in progress. Only update its key.
     if let Some(rotation) = &current.root_rotation
         && certificates(&rotation.ca_cert)? == single
     {
@@ -188,6 +192,7 @@ pub fn decide(
         };
         return Ok(RotationPlan { must_reach, step: RotationStep::Install(root) });
     }
+
     if current_certificates.iter().any(|c| c.public_key == desired.public_key) {
         return Err(RotationRefusal::SameKey);
     }
@@ -198,8 +203,8 @@ pub fn decide(
     Ok(RotationPlan { must_reach, step })
 }
 
-/// The signer of the current root, if its key is in the cluster. Never the signer of a rotation in
-/// progress, which nodes would not trust on its own.
+/// Returns the signer of the current root, if its key is in the cluster. Never returns the signer
+/// of a rotation in progress, which nodes would not trust on its own.
 pub fn signs_locally(current: &StoredRoot) -> Result<Option<Signer>, RootError> {
     if current.ca_key.is_empty() {
         return Ok(None);
@@ -207,9 +212,9 @@ pub fn signs_locally(current: &StoredRoot) -> Result<Option<Signer>, RootError> 
     Signer::from_pem(&current.ca_cert, &current.ca_key, Bytes::new()).map(Some)
 }
 
-/// The cluster's `RootCA` with a new rotation to `certificate`, which replaces one in progress.
-/// `cross_signed` is the new root signed by the current one. Join tokens and trust do not change
-/// until the rotation is complete.
+/// Returns the cluster's `RootCA` with a new rotation to `certificate`, which replaces one in
+/// progress. `cross_signed` is the new root signed by the current one. Join tokens and trust do not
+/// change until the rotation is complete.
 pub fn begin(
     current: &StoredRoot,
     certificate: Bytes,

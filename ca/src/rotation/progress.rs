@@ -20,8 +20,8 @@ pub struct Issuer {
     pub public_key: Bytes,
 }
 
-/// The issuer that all certificates should have: the new root during a rotation, otherwise the
-/// current one.
+/// Returns the issuer that all certificates should have: the new root during a rotation, otherwise
+/// the current one.
 pub fn target_issuer(root: &StoredRoot) -> Result<Issuer, RootError> {
     let pem = root.root_rotation.as_ref().map_or(&root.ca_cert, |rotation| &rotation.ca_cert);
     let mut certificates = Certificate::from_pem(pem)?;
@@ -29,8 +29,8 @@ pub fn target_issuer(root: &StoredRoot) -> Result<Issuer, RootError> {
     Ok(Issuer { subject, public_key })
 }
 
-/// Whether a node's certificate is from another issuer than `target`. Also true for a node that
-/// reports none. Such a node delays the rotation until it comes back or is removed.
+/// Returns whether a node's certificate is from another issuer than `target`. Also true for a node
+/// that reports no issuer. Such a node delays the rotation until it comes back or is removed.
 pub fn needs_renewal(node: &Node, target: &Issuer) -> bool {
     let reported = node.description.as_ref().and_then(|description| description.tls_info.as_ref());
     reported.is_none_or(|info| {
@@ -39,8 +39,8 @@ pub fn needs_renewal(node: &Node, target: &Issuer) -> bool {
     })
 }
 
-/// The nodes to ask for a renewal in this round, at most [`ROTATE_BATCH`]. Nodes that are already
-/// renewing, or have been asked, are skipped.
+/// Selects the nodes to ask for a renewal in this round, at most [`ROTATE_BATCH`]. Nodes that are
+/// already renewing, or have been asked, are skipped.
 pub fn rotate_batch<'a>(
     nodes: impl IntoIterator<Item = &'a Node>,
     target: &Issuer,
@@ -58,8 +58,8 @@ pub fn rotate_batch<'a>(
         .collect()
 }
 
-/// The cluster's `RootCA` after its rotation, with the new root and key, and new join tokens.
-/// `None` if no rotation is in progress.
+/// Returns the cluster's `RootCA` after its rotation, with the new root and key, and new join
+/// tokens. Returns `None` if no rotation is in progress.
 pub fn finish(root: &StoredRoot, requires_fips: bool) -> Option<StoredRoot> {
     let rotation = root.root_rotation.as_ref()?;
     let digest = RootDigest::of(&rotation.ca_cert);

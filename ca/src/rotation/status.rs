@@ -1,5 +1,5 @@
-//! Says whether a node is up to date with the swarm's root CA. The rotation loop, `skep node ls`,
-//! `skep swarm ca --rotate` and `skep doctor` all ask here.
+//! Decides whether a node is up to date with the swarm's root CA. The rotation loop, `skep node
+//! ls`, `skep swarm ca --rotate` and `skep doctor` all use this module.
 //!
 //! A node learns the new root only when the rotation ends. Until it has, it can verify only
 //! certificates that the previous root has cross-signed. So a rotation ends only while all nodes
@@ -15,11 +15,12 @@ use super::{Issuer, needs_renewal, target_issuer};
 /// Whether a node is up to date, or else what it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsStatus {
-    /// It trusts the current root. During a rotation, it is also ready for the end of it.
+    /// The node trusts the current root. During a rotation, it is also ready for the rotation to
+    /// end.
     UpToDate,
-    /// It has never reported its root and its certificate.
+    /// The node has never reported its root and its certificate.
     Unknown,
-    /// It has missed the end of the last rotation, and still trusts an earlier root.
+    /// The node has missed the end of the last rotation, and still trusts an earlier root.
     OldRoot,
     /// A rotation is in progress, and the node has no certificate from the new root yet.
     OldCertificate,
@@ -27,7 +28,7 @@ pub enum TlsStatus {
     Disconnected,
 }
 
-/// What the swarm's `RootCA` expects of each node.
+/// The root and issuer that each node should report, according to the swarm's `RootCA`.
 #[derive(Clone, Debug)]
 pub struct ExpectedTls<'a> {
     root: &'a StoredRoot,

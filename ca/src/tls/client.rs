@@ -17,7 +17,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use super::{ALPN, Credentials, Inner};
 use crate::{Clock, RootCa, provider, root::VerifyError};
 
-/// Verifies a manager's chain and name under `root`.
+/// Builds a verifier for a manager's chain and name under `root`.
 pub(super) fn verifier(root: &RootCa) -> Result<Arc<WebPkiServerVerifier>, VerifyError> {
     WebPkiServerVerifier::builder_with_provider(root.trust(), provider())
         .build()
@@ -33,8 +33,8 @@ pub(super) fn config(inner: &Arc<Inner>) -> Arc<ClientConfig> {
     finish(builder.with_client_cert_resolver(Arc::new(CurrentCertificate(Arc::clone(inner)))))
 }
 
-/// For a node that has the root but no certificate yet: verifies the server, presents no
-/// certificate.
+/// Returns a configuration that verifies the server and presents no certificate, for a node that
+/// has the root but no certificate yet.
 pub fn anonymous_client_config(root: &RootCa, clock: &Clock) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_details(provider(), Arc::new(clock.clone()))
         .with_safe_default_protocol_versions()
@@ -43,7 +43,8 @@ pub fn anonymous_client_config(root: &RootCa, clock: &Clock) -> Arc<ClientConfig
     finish(builder.with_no_client_auth())
 }
 
-/// Verifies under `root` instead of the node's own root, and presents these credentials.
+/// Returns a configuration that verifies the server under `root` instead of the node's own root,
+/// and presents these credentials.
 pub(crate) fn client_config_under(
     root: &RootCa,
     credentials: &Credentials,
@@ -57,8 +58,8 @@ pub(crate) fn client_config_under(
     finish(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
-/// Verifies nothing and presents no certificate. For downloading a root that a join token pins, and
-/// for the control socket, which is protected by its file mode.
+/// Returns a configuration that verifies nothing and presents no certificate. It is for downloading
+/// a root that a join token pins, and for the control socket, which is protected by its file mode.
 pub fn unverified_client_config() -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

@@ -57,7 +57,8 @@ impl ClientCertVerifier for CurrentRoots {
         false
     }
 
-    /// None. With a hint, a client with a certificate from a cross-signed root would not send it.
+    /// Returns no hints. With a hint, a client with a certificate from a cross-signed root would
+    /// not send it.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -1,4 +1,5 @@
-//! Issues the certificates of users, and those that managers show them.
+//! Issues the client certificates of users, and the server certificates that managers present to
+//! them.
 
 use std::{
     net::IpAddr,
@@ -24,10 +25,11 @@ use crate::{pem::PemBlock, provider};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Clients pin the CA, so it outlasts all their credentials.
+/// Lifetime of the CA. Clients pin it, so it must outlast all their credentials.
 const CA_LIFETIME: Duration = DAY.saturating_mul(20 * 365);
 
-/// A manager makes itself a new certificate long before.
+/// Lifetime of a manager's server certificate. The manager issues itself a new one long before it
+/// expires.
 const SERVER_LIFETIME: Duration = DAY.saturating_mul(30);
 
 /// Why a certificate cannot be made.
@@ -56,7 +58,7 @@ pub struct ClientCertificate {
 }
 
 impl UserCa {
-    /// A new CA, as it is stored.
+    /// Generates a CA, in the form in which it is stored.
     pub fn generate(now: SystemTime) -> Result<UserAuthority, UserCaError> {
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = params("skep-users", now, CA_LIFETIME);
@@ -76,13 +78,14 @@ impl UserCa {
         })
     }
 
-    /// The certificate in PEM form.
+    /// Returns the CA's certificate as PEM.
     pub fn pem(&self) -> String {
         String::from_utf8_lossy(&PemBlock::new("CERTIFICATE", self.certificate.to_vec()).encode())
             .into_owned()
     }
 
-    /// A certificate that only a client can use, for a new key.
+    /// Generates a key for a user, and issues a certificate for it that is valid for client
+    /// authentication only.
     pub fn issue(
         &self,
         user: &str,
@@ -98,13 +101,14 @@ impl UserCa {
         })
     }
 
-    /// Whether a certificate can be for this name or address.
+    /// Returns whether `host` is a DNS name or an IP address, so that a certificate can be issued
+    /// for it.
     pub fn is_host(host: &str) -> bool {
         alternative_name(host).is_some()
     }
 
-    /// The TLS configuration of a manager that is reached by these names or addresses. Client
-    /// certificates are optional.
+    /// Builds the TLS configuration of a manager that is reached by these names or addresses.
+    /// Client certificates are optional.
     pub fn server_config(
         &self,
         hosts: &[String],
@@ -144,7 +148,8 @@ impl UserCa {
     }
 }
 
-/// Valid from a day before `now`, because the clocks of clients may be wrong.
+/// Returns the parameters of a certificate with this common name. It is valid from a day before
+/// `now`, because the clocks of clients may be wrong.
 fn params(name: &str, now: SystemTime, lifetime: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -160,7 +165,7 @@ fn alternative_name(host: &str) -> Option<SanType> {
     }
 }
 
-/// The user that a verified certificate names.
+/// Returns the user name in a certificate. The caller must have verified the certificate.
 pub fn user_of_certificate(certificate: &[u8]) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(parsed.subject().iter_common_name().next()?.as_str().ok()?.to_owned())

@@ -13,7 +13,7 @@ pub use self::{
     token::{CaDigest, TOKEN_PREFIX, UserToken},
 };
 
-/// The digest that is stored in place of a token or a certificate.
+/// Computes the SHA-256 digest that is stored in place of a token or a certificate.
 pub fn credential_digest(credential: &[u8]) -> [u8; 32] {
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest(&SHA256, credential).as_ref());

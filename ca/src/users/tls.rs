@@ -1,4 +1,5 @@
-//! How users connect to the port of a manager, and how it tells them from nodes.
+//! TLS for users that connect to a manager's port, and how the manager distinguishes them from
+//! nodes.
 
 use std::sync::Arc;
 
@@ -22,8 +23,10 @@ pub const USER_ALPN: &[u8] = b"skep-user";
 /// The name in the certificate of every manager.
 pub(super) const MANAGER_NAME: &str = "skep-manager";
 
-/// Whether a client is no node. Nodes ask for one of SwarmKit's names, and some engines then offer
-/// no protocol at all. For the first download of the root they offer HTTP/2, and never HTTP/1.1.
+/// Returns whether a TLS client hello comes from a user and not from a node.
+///
+/// Nodes request one of SwarmKit's server names, and some engines then offer no ALPN protocol at
+/// all. For the first download of the root, nodes offer HTTP/2, and never HTTP/1.1.
 pub fn is_user_hello(hello: &ClientHello<'_>) -> bool {
     let asks_for = |peer: PeerName| hello.server_name() == Some(&*peer.server_name().to_str());
     let is_node_name = asks_for(PeerName::Manager) || asks_for(PeerName::Ca);
@@ -32,15 +35,15 @@ pub fn is_user_hello(hello: &ClientHello<'_>) -> bool {
     !offers(b"h2") && !is_node_name || offers(b"http/1.1") || offers(USER_ALPN)
 }
 
-/// The configuration for gRPC calls to a manager whose CA has this digest. Without one it accepts
-/// every server, and must only be used to ask for the digest.
+/// Returns the configuration for gRPC calls to a manager whose CA has this digest. Without a digest
+/// it accepts every server, and must only be used to ask for the digest.
 pub fn client_config(ca: Option<&CaDigest>) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(unverified_client_config());
     if let Some(ca) = ca {
         config.dangerous().set_certificate_verifier(Arc::new(Pinned(ca.clone())));
     }
-    // With h2, a manager without users completes the handshake, and the client can say why it
-    // stops.
+    // Also offer h2, so that a manager without users completes the handshake, and the client can
+    // report why it cannot continue.
     config.alpn_protocols = vec![USER_ALPN.to_vec(), b"h2".to_vec()];
     Arc::new(config)
 }

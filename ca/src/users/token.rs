@@ -12,7 +12,7 @@ use super::credential_digest;
 /// The beginning of every token.
 pub const TOKEN_PREFIX: &str = "SKEPTKN-1-";
 
-/// The digits of 32 bytes in base 36.
+/// The number of digits of 32 bytes in base 36.
 const DIGITS: usize = 50;
 
 /// The SHA-256 of the CA's certificate, in base 36.
@@ -20,7 +20,7 @@ const DIGITS: usize = 50;
 pub struct CaDigest(String);
 
 impl CaDigest {
-    /// The digest of a certificate in DER form.
+    /// Computes the digest of a certificate in DER form.
     pub fn of(certificate: &[u8]) -> CaDigest {
         CaDigest(format!("{:0>DIGITS$}", base36(&credential_digest(certificate))))
     }
@@ -55,7 +55,7 @@ fn is_number(text: &str) -> bool {
 pub struct UserToken(Zeroizing<String>);
 
 impl UserToken {
-    /// A new token. The name must be of visible ASCII characters.
+    /// Generates a token. The user name must consist of visible ASCII characters.
     pub fn generate(ca: &CaDigest, user: &str) -> UserToken {
         let mut secret = Zeroizing::new([0; 32]);
         rand::rng().fill_bytes(&mut *secret);
@@ -63,22 +63,22 @@ impl UserToken {
         UserToken(Zeroizing::new(format!("{TOKEN_PREFIX}{ca}-{:0>DIGITS$}-{user}", *secret)))
     }
 
-    /// The digest of the swarm's CA for users.
+    /// Returns the digest of the swarm's CA for users.
     pub fn ca(&self) -> CaDigest {
         CaDigest(self.0[TOKEN_PREFIX.len()..][..DIGITS].to_owned())
     }
 
-    /// The user that it claims to be of.
+    /// Returns the user name in the token, which is not verified.
     pub fn user(&self) -> &str {
         &self.0[TOKEN_PREFIX.len() + 2 * (DIGITS + 1)..]
     }
 
-    /// The digest that managers store.
+    /// Returns the digest that managers store in place of the token.
     pub fn digest(&self) -> [u8; 32] {
         credential_digest(self.0.as_bytes())
     }
 
-    /// The text.
+    /// Returns the token as text, including its secret.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -26,7 +26,7 @@ async fn join(
 }
 
 #[tokio::test]
-async fn a_node_joins_with_a_token_and_becomes_what_the_token_says() {
+async fn a_node_joins_with_a_token_and_gets_the_tokens_role() {
     let cluster = Cluster::new();
     let (authority, addr) = Authority::start(&cluster).await;
     authority.moods.lock().unlock_key = b"0123456789abcdef0123456789abcdef".to_vec();

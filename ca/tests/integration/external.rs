@@ -35,6 +35,7 @@ impl Cfssl {
         let addr = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let (answer, seen) = (Arc::new(answer), Arc::clone(&requests));
+
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let acceptor = TlsAcceptor::from(Arc::clone(&config));
@@ -59,6 +60,7 @@ impl Cfssl {
                 });
             }
         });
+
         Cfssl { addr, requests }
     }
 
@@ -173,11 +175,12 @@ async fn the_current_roots_external_ca_signs_the_next_root() {
 }
 
 #[tokio::test]
-async fn what_an_external_ca_may_answer_wrongly() {
+async fn bad_answers_of_an_external_ca_give_specific_errors() {
     let cluster = Cluster::new();
     let (csr, wanted) =
         (NodeKey::generate().unwrap().request().unwrap(), cluster.identity(Role::Worker));
     let foreign = Cluster { clock: cluster.clock.clone(), ..Cluster::new() };
+
     let issue = |root: &RootCa, csr: &Csr, identity: Identity| {
         signed(&root.issue(csr, identity, DAY, cluster.clock.now()).unwrap())
     };
@@ -187,6 +190,7 @@ async fn what_an_external_ca_may_answer_wrongly() {
         "success": false, "result": null, "errors": [{ "code": 5100, "message": "no policy" }],
     });
     let text = |text: &str| (StatusCode::OK, text.as_bytes().to_vec());
+
     for (answer, expected) in [
         ((StatusCode::BAD_REQUEST, refusal.to_string().into_bytes()), "no policy"),
         ((StatusCode::INTERNAL_SERVER_ERROR, Vec::new()), "500"),

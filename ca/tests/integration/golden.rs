@@ -30,7 +30,7 @@ fn the_tokens_digest_is_that_of_the_root() {
 }
 
 #[test]
-fn the_node_certificate_verifies_and_says_who_it_is() {
+fn the_node_certificate_verifies_and_has_the_nodes_identity() {
     let root = RootCa::from_pem(Bytes::from_static(ROOT), then()).unwrap();
     let chain = root.verify_pem(NODE, then()).unwrap();
     let identity = Identity::from_certificate(&chain[0].der).unwrap();
@@ -43,7 +43,7 @@ fn the_node_certificate_verifies_and_says_who_it_is() {
 }
 
 #[test]
-fn pem_comes_out_as_it_went_in() {
+fn dockers_pem_round_trips() {
     for pem in [ROOT, NODE] {
         assert_eq!(Certificate::from_pem(pem).unwrap()[0].to_pem(), pem);
     }
@@ -52,7 +52,7 @@ fn pem_comes_out_as_it_went_in() {
 }
 
 #[test]
-fn a_root_out_of_its_time_or_no_root_is_refused() {
+fn a_root_outside_its_validity_or_a_non_ca_certificate_is_refused() {
     let years = |n: u64| Duration::from_secs(n * 365 * 24 * 3600);
     let parse = |pem: &'static [u8], now| RootCa::from_pem(Bytes::from_static(pem), now);
     assert!(parse(ROOT, then() - years(1)).is_err());
@@ -75,8 +75,8 @@ fn a_flipped_bit_of_a_root_is_refused_or_changes_nothing_or_breaks_the_chain() {
         let Ok(root) = RootCa::from_pem(Bytes::from(certificate.to_pem()), then()) else {
             continue;
         };
-        // What a node trusts is subject and key. (A root with another issuer is signed by somebody
-        // we do not know.)
+        // A node trusts a root's subject and key. A root with a changed issuer looks as if an
+        // unknown CA had signed it.
         let same =
             certificate.subject == whole.subject && certificate.public_key == whole.public_key;
         assert!(same || root.verify_pem(NODE, then()).is_err(), "byte {at}");

@@ -1,4 +1,5 @@
-//! What is signed, by which roots, and who believes it; with OpenSSL as a second opinion.
+//! Tests of issuing certificates under different roots and of verifying them, with OpenSSL as an
+//! independent check.
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -27,7 +28,7 @@ fn operators_root(name: &str, cluster: &Cluster) -> RootCa {
 }
 
 #[tokio::test]
-async fn roots_that_operators_bring_sign_nodes_that_are_let_in() {
+async fn certificates_from_an_operators_root_are_accepted() {
     for name in ["odd-root", "rsa-root", "p521-root"] {
         let mut cluster = Cluster::new();
         cluster.root = operators_root(name, &cluster);
@@ -71,7 +72,7 @@ async fn every_root_can_be_rotated_to_every_other() {
 }
 
 #[test]
-fn weak_keys_and_weak_hashes_are_no_roots() {
+fn roots_with_weak_keys_or_hashes_are_refused() {
     let cluster = Cluster::new();
     for name in ["weak-root.crt", "sha1-root.crt"] {
         let error = RootCa::from_pem(fixture(name), cluster.clock.now()).unwrap_err();
@@ -80,7 +81,7 @@ fn weak_keys_and_weak_hashes_are_no_roots() {
 }
 
 #[test]
-fn a_signer_must_be_a_pair_and_chain_to_the_root() {
+fn a_signer_must_match_its_key_and_chain_to_the_root() {
     let cluster = Cluster::new();
     let now = cluster.clock.now();
     let other = RootCa::generate(now).unwrap();
@@ -99,7 +100,7 @@ fn a_signer_must_be_a_pair_and_chain_to_the_root() {
 }
 
 #[test]
-fn the_cluster_object_says_what_signs() {
+fn the_cluster_object_determines_the_signer() {
     let cluster = Cluster::new();
     let now = cluster.clock.now();
     let (old, new) = (&cluster.root, RootCa::generate(now).unwrap());
@@ -123,7 +124,7 @@ fn the_cluster_object_says_what_signs() {
 }
 
 #[test]
-fn lifetimes_are_kept_to_and_bad_ones_are_the_default() {
+fn lifetimes_are_honoured_and_invalid_ones_become_the_default() {
     let cluster = Cluster::new();
     let now = cluster.clock.now();
     let csr = NodeKey::generate().unwrap().request().unwrap();
@@ -145,7 +146,7 @@ fn lifetimes_are_kept_to_and_bad_ones_are_the_default() {
 }
 
 #[test]
-fn requests_that_prove_nothing_are_not_signed() {
+fn requests_without_proof_of_possession_are_not_signed() {
     let cluster = Cluster::new();
     let issue = |root: &RootCa, csr: &Csr| {
         root.issue(csr, cluster.identity(Role::Worker), DAY, cluster.clock.now())

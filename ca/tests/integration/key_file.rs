@@ -27,7 +27,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn nothing_there_is_absent() {
+fn a_folder_without_files_opens_as_absent() {
     let state = tempfile::tempdir().unwrap();
     let folder = CertificateFolder::below(state.path());
     assert!(matches!(KeyFile::open(&folder).unwrap(), KeyFileState::Absent));
@@ -35,7 +35,7 @@ fn nothing_there_is_absent() {
 }
 
 #[test]
-fn a_key_in_clear_reads_as_it_is_written() {
+fn an_unencrypted_key_round_trips() {
     let (state, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
     let folder = CertificateFolder::below(state.path());
     let credentials = cluster.credentials(Role::Manager);
@@ -133,7 +133,7 @@ fn a_crash_between_key_and_certificate_leaves_one_pair_or_the_other() {
     let (unlock, kek) = locked(3);
     for sealed in [false, true] {
         let kek = if sealed { kek.clone() } else { Kek::default() };
-        // What the three steps of a replacement write.
+        // Record the files that the three steps of a replacement write.
         let done = tempfile::tempdir().unwrap();
         let after = CertificateFolder::below(done.path());
         let file = KeyFile::create(&after, old.clone(), Kek::default()).unwrap();
@@ -168,11 +168,12 @@ fn a_crash_between_key_and_certificate_leaves_one_pair_or_the_other() {
 }
 
 #[test]
-fn a_flipped_byte_is_named_or_harmless() {
+fn a_flipped_byte_is_detected_or_harmless() {
     let (state, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
     let folder = CertificateFolder::below(state.path());
     let credentials = cluster.credentials(Role::Manager);
     let (unlock, kek) = locked(12);
+
     for kek in [Kek::default(), kek] {
         let file = KeyFile::create(&folder, credentials.clone(), kek.clone()).unwrap();
         let keys = DataKeys::generate();
@@ -183,6 +184,7 @@ fn a_flipped_byte_is_named_or_harmless() {
                 let mut damaged = whole.clone();
                 damaged[at] ^= 1;
                 fs::write(&path, &damaged).unwrap();
+
                 let opened = match KeyFile::open(&folder) {
                     Ok(KeyFileState::Open(file)) => file,
                     Ok(KeyFileState::Locked(sealed)) => match sealed.unlock(&unlock) {
@@ -194,6 +196,7 @@ fn a_flipped_byte_is_named_or_harmless() {
                     }
                     Err(_) => continue,
                 };
+
                 assert_eq!(opened.kek(), kek, "byte {at} of {}", path.display());
                 assert_eq!(opened.data_keys().as_ref(), Some(&keys));
                 assert_eq!(opened.credentials().key().pkcs8(), credentials.key().pkcs8());
@@ -208,7 +211,7 @@ fn a_flipped_byte_is_named_or_harmless() {
 }
 
 #[test]
-fn what_is_missing_or_cut_off_is_named() {
+fn the_error_names_a_missing_or_truncated_file() {
     let (state, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
     let folder = CertificateFolder::below(state.path());
     KeyFile::create(&folder, cluster.credentials(Role::Manager), Kek::default()).unwrap();
@@ -229,7 +232,7 @@ fn what_is_missing_or_cut_off_is_named() {
 }
 
 #[test]
-fn headers_of_others_are_kept() {
+fn headers_of_other_programs_are_kept() {
     let (state, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
     let folder = CertificateFolder::below(state.path());
     let credentials = cluster.credentials(Role::Manager);

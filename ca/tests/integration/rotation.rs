@@ -69,7 +69,7 @@ fn reached(plan: &RotationPlan) -> Vec<WhichRoot> {
 }
 
 #[test]
-fn every_row_of_the_table() {
+fn each_change_of_the_ca_settings_gives_the_expected_plan() {
     let cluster = Cluster::new();
     let now = cluster.clock.now();
     let [old, next, other] = [0; 3].map(|_| RootCa::generate(now).unwrap());
@@ -158,7 +158,7 @@ fn every_row_of_the_table() {
 }
 
 #[test]
-fn every_refusal_of_what_is_given() {
+fn invalid_ca_settings_are_refused() {
     let cluster = Cluster::new();
     let now = cluster.clock.now();
     let [old, next] = [0; 2].map(|_| RootCa::generate(now).unwrap());

@@ -19,7 +19,7 @@ use crate::support::*;
 const ATTEMPTS: usize = 50;
 
 #[tokio::test]
-async fn a_client_is_who_its_certificate_says() {
+async fn a_client_is_identified_by_its_certificate() {
     let cluster = Cluster::new();
     let manager = cluster.node(Role::Manager);
     let addr = listen(manager.server_config()).await;
@@ -149,7 +149,7 @@ async fn a_running_listener_goes_through_a_whole_root_rotation() {
     client.replace_root(new.clone()).unwrap();
     assert!(call_manager(addr, &client).await.is_ok());
 
-    // Who slept through it all is out.
+    // A node that missed the whole rotation can no longer connect.
     cluster.root = old;
     let late = cluster.node(Role::Worker);
     assert!(call_manager(addr, &late).await.is_err());
@@ -196,7 +196,7 @@ async fn a_node_that_missed_a_rotation_of_the_root_is_told_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_not_taken_over() {
+async fn foreign_or_mismatched_credentials_and_roots_are_refused() {
     let cluster = Cluster::new();
     let manager = cluster.node(Role::Manager);
     let before = manager.identity();
@@ -213,7 +213,7 @@ async fn what_does_not_fit_is_not_taken_over() {
 }
 
 #[tokio::test]
-async fn who_waits_for_a_change_hears_of_the_next_one() {
+async fn changed_resolves_only_at_the_next_replacement() {
     use futures::FutureExt as _;
     let cluster = Cluster::new();
     let manager = cluster.node(Role::Manager);
@@ -228,7 +228,7 @@ async fn who_waits_for_a_change_hears_of_the_next_one() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_can_be_taken_up_but_not_used() {
+async fn an_expired_certificate_can_be_loaded_but_not_used() {
     let cluster = Cluster::new();
     let addr = listen(cluster.node(Role::Manager).server_config()).await;
     let credentials = cluster.credentials(Role::Worker);

@@ -33,7 +33,7 @@ use tonic::{Request, Response, Status, transport::server::Connected};
 
 use crate::support::{Cluster, DAY};
 
-/// What the fake does next.
+/// Controls how the fake CA answers its next calls.
 pub struct Moods {
     /// Polls that are answered as pending before the certificate is there.
     pub pending_polls: usize,
@@ -129,6 +129,7 @@ impl NodeCa for Authority {
             moods.not_ready -= 1;
             return Err(Status::aborted("CA signer is stopped"));
         }
+
         let identity = match caller {
             Some(caller) => Identity { role: moods.renewed_role, ..caller },
             None => {
@@ -145,6 +146,7 @@ impl NodeCa for Authority {
                 Identity { node_id, role, cluster_id: self.cluster_id }
             }
         };
+
         let node_id = identity.node_id.to_string();
         self.pending.lock().insert(node_id.clone(), Pending { csr: request.csr, identity });
         Ok(Response::new(IssueNodeCertificateResponse { node_id, ..Default::default() }))
@@ -162,6 +164,7 @@ impl NodeCa for Authority {
         let sign = |csr: &Csr, identity: Identity| {
             root.issue(csr, identity, 90 * DAY, self.clock.now()).unwrap()
         };
+
         let (state, csr, certificate) = if moods.foreign_answers > 0 {
             moods.foreign_answers -= 1;
             let csr = skep_ca::NodeKey::generate().unwrap().request().unwrap();
@@ -175,6 +178,7 @@ impl NodeCa for Authority {
             let chain = sign(&Csr::from_pem(asked.csr.clone()), asked.identity);
             (State::Issued, asked.csr.clone(), chain)
         };
+
         let err = if state == State::Failed { "no ink".to_owned() } else { String::new() };
         let status = Some(IssuanceStatus { state: state.into(), err });
         Ok(Response::new(NodeCertificateStatusResponse {

@@ -97,7 +97,8 @@ pub async fn listen(config: Arc<ServerConfig>) -> SocketAddr {
     addr
 }
 
-/// What the listener says to a client, or how the handshake failed on either side.
+/// Connects to the listener, and returns its answer, or the error if the handshake failed on either
+/// side.
 pub async fn call(
     addr: SocketAddr,
     config: Arc<ClientConfig>,

@@ -1,4 +1,4 @@
-//! What `skep doctor` and `skep status` say about a machine that has lost its address.
+//! The messages of `skep doctor` and `skep status` about a machine that has lost its address.
 
 use skep_proto::skep::{LostAddress, lost_address::Cure};
 
@@ -13,7 +13,7 @@ pub fn cause(address: &LostAddress) -> String {
     }
 }
 
-/// What to do on that machine.
+/// Returns the remedy to apply on the machine that has lost its address.
 pub fn remedy(address: &LostAddress) -> Remedy {
     let present = if address.present.is_empty() { "ADDRESS" } else { &address.present };
     let (text, action) = match address.cure() {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::Severity;
 
-/// What does not matter: the times of reports are exact to some seconds.
+/// The largest clock difference that is harmless. The times of reports are accurate only to some
+/// seconds.
 const DIFFERENCE_MAX: Duration = Duration::from_secs(60);
 /// Certificates are refused when clocks differ by this much or more.
 const REFUSED: Duration = Duration::from_secs(60 * 60);

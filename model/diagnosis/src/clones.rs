@@ -1,4 +1,4 @@
-//! What `skep doctor` and `skep status` advise for a machine that is a clone of another one.
+//! The advice of `skep doctor` and `skep status` for a machine that is a clone of another one.
 
 use crate::{Action, Risk};
 

@@ -29,11 +29,11 @@ pub struct Finding {
     pub severity: Severity,
     /// One short line.
     pub title: Title,
-    /// What was found, in one sentence that can be read without the title.
+    /// The description of the finding, in one sentence that can be read without the title.
     pub detail: String,
-    /// What it is about, the main object first.
+    /// The objects that the finding is about, the main one first.
     pub objects: Vec<Object>,
-    /// What to do about it.
+    /// The advice and commands that resolve the finding.
     pub remedy: Remedy,
     /// How far it reaches. Only notifications read it, so it is not sent to clients.
     pub extent: Extent,

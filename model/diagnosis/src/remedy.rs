@@ -1,4 +1,4 @@
-//! What to do about a finding.
+//! Remedies: the advice and commands that resolve a finding.
 
 use crate::{Object, finding::command, string_enum::string_enum};
 
@@ -8,17 +8,17 @@ const PROGRAMS: [&str; 5] = ["docker", "reboot", "rm", "skep", "systemctl"];
 /// The worst that a step of a remedy can do. Notifications offer only steps without a risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Risk {
-    /// It does no harm, or only finishes or undoes an update that is in progress.
+    /// The step does no harm, or only finishes or undoes an update that is in progress.
     None,
-    /// It stops or restarts tasks, or takes a node or a manager out of the swarm.
+    /// The step stops or restarts tasks, or takes a node or a manager out of the swarm.
     StopsTasks,
-    /// It deletes or replaces data, or lets tasks run without theirs.
+    /// The step deletes or replaces data, or lets tasks run without theirs.
     LosesData,
-    /// It comes from another program or from a message, which declare no risk.
+    /// The step comes from another program or from a message, which declare no risk.
     Unknown,
 }
 
-/// What to do about a finding.
+/// The advice and commands that resolve a finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remedy {
     /// The advice. Empty if there is nothing to do.
@@ -56,8 +56,8 @@ pub fn split_at_command(text: &str) -> (&str, &str) {
 }
 
 string_enum! {
-    /// What an action does, for clients that offer it as a link or a button. An action of the kind
-    /// `Run` is only shown.
+    /// The type of an action, for clients that offer it as a link or a button. An action of the
+    /// kind `Run` is only shown.
     ActionKind {
         AbortCanary = "abort-canary",
         CancelReboots = "cancel-reboots",
@@ -96,7 +96,7 @@ string_enum! {
 pub struct Action {
     /// The worst that it can do.
     pub risk: Risk,
-    /// What it does.
+    /// The type of the action.
     pub kind: ActionKind,
     /// The service or node that it applies to.
     pub object: Option<Object>,

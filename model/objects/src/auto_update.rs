@@ -49,12 +49,12 @@ pub fn has_data(spec: &ServiceSpec) -> bool {
     spec_needs_local_data(spec) || mounts.any(|mount| mount.r#type() == Type::Cluster)
 }
 
-/// What an image says about the format of its data.
+/// The format in which an image stores its data, as far as the image reveals it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataFormat {
     /// The image cannot be read.
     Unknown,
-    /// It is no known database.
+    /// The image is not a known database.
     NoDatabase,
     /// Such as "PostgreSQL 17".
     Database(String),
@@ -67,10 +67,10 @@ pub enum FormatRisk {
     Changes {
         /// The version that has written the data.
         old: String,
-        /// That of the new image.
+        /// The version in the new image.
         new: String,
     },
-    /// That cannot be ruled out.
+    /// A change of the major version cannot be ruled out.
     CannotTell,
 }
 
@@ -119,7 +119,8 @@ pub fn unversioned_tag(spec: &ServiceSpec) -> Option<&str> {
     (has_data(spec) && !has_version(tag) && !is_accepted).then_some(tag)
 }
 
-/// What follows a dash names a variant, and the number in `alpine3.21` is that of the base image.
+/// Returns whether a tag names a version. Text after a dash names a variant, and the number in
+/// `alpine3.21` is that of the base image, so neither counts.
 fn has_version(tag: &str) -> bool {
     let first = tag.split('-').next().unwrap_or(tag);
     first.contains(|letter: char| letter.is_ascii_digit()) && !first.starts_with("alpine")

@@ -1,4 +1,4 @@
-//! What the labels of a service say about autoscaling, and how updates keep the autoscaler's count.
+//! The autoscaling policy in a service's labels, and how updates keep the autoscaler's count.
 
 use std::time::Duration;
 
@@ -83,8 +83,8 @@ pub fn keep_replicas(spec: &mut ServiceSpec, current: Option<u64>) {
     }
 }
 
-/// The same for an update. Its own replicas count if it scales to 0 or from 0, which stops or
-/// starts the service.
+/// Gives an autoscaled spec the `current` replicas in an update, like `keep_replicas`. The spec's
+/// own replicas count if the update scales to 0 or from 0, which stops or starts the service.
 pub fn keep_replicas_in_update(spec: &mut ServiceSpec, current: Option<u64>) {
     let kept = current.filter(|current| *current > 0 && replicas(spec) != Some(0));
     keep_replicas(spec, kept);

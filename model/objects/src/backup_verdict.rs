@@ -80,6 +80,7 @@ mod tests {
             (|[_, drill, _]| drill.error = "no room".into(), Verdict::Ok),
             (|[.., check]| check.is_damaged = true, Verdict::MayBeDamaged),
         ];
+
         for (change, expected) in cases {
             let good = |kind: Kind| BackupStatus {
                 kind: kind.into(),
@@ -95,6 +96,7 @@ mod tests {
                 BackupStatus { drilled_volumes: vec!["data".into()], ..good(Kind::Drill) },
                 good(Kind::Check),
             ];
+
             change(&mut statuses);
             judge(&mut statuses, NOW);
             assert_eq!(statuses[0].verdict(), expected);

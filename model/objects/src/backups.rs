@@ -1,4 +1,4 @@
-//! What the labels of a service say about the backups of its volumes and host paths.
+//! The backup policy in a service's labels, for its volumes and host paths.
 
 use std::{path::Path, time::Duration};
 
@@ -55,7 +55,7 @@ pub struct BackupPolicy {
     pub max_downtime: Duration,
     /// A cron expression for drills; empty for none.
     pub drill_schedule: String,
-    /// What a drill runs.
+    /// The options of the restore drill.
     pub drill: DrillOptions,
     /// Whether no label has asked for it.
     pub is_default: bool,
@@ -67,7 +67,7 @@ pub struct BackupPolicy {
     saves_files: bool,
 }
 
-/// What a policy does with the data of one task. The texts are [`data_names`].
+/// The data of one task, sorted by how a policy backs it up. The texts are [`data_names`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// Saved as files.
@@ -94,7 +94,8 @@ impl BackupPolicy {
         BackupPolicy::of_spec(service.spec.as_ref()?)
     }
 
-    /// The same for a spec.
+    /// Returns the policy in a spec's labels. Returns `None` without the label, with `off`, or if a
+    /// label is invalid.
     pub fn of_spec(spec: &ServiceSpec) -> Option<BackupPolicy> {
         ServiceSettings::of(spec).backup_policy().ok()?
     }
@@ -126,8 +127,9 @@ impl BackupPolicy {
         ServiceSettings::of(&spec).dump_command()
     }
 
-    /// What becomes of the data of a task in this slot. An old task may mount data that the present
-    /// spec lacks. That is left out, because access was checked only for that spec.
+    /// Decides how each piece of data of a task in this slot is backed up. An old task may mount
+    /// data that the current spec lacks. That data is left out, because access was checked only for
+    /// the current spec.
     pub fn select(&self, task: Option<&TaskSpec>, service: &str, slot: u64) -> Selection {
         let mut written = written_data(task, service, slot);
         written.sort_by_key(|data| self.selected.iter().position(|source| source == data.source()));
@@ -428,13 +430,13 @@ pub struct Retention {
     pub last: u32,
     /// The last one of each of this many hours that have a backup.
     pub hourly: u32,
-    /// The same for days.
+    /// Keeps the last backup of each of this many days that have one.
     pub daily: u32,
-    /// The same for weeks.
+    /// Keeps the last backup of each of this many weeks that have one.
     pub weekly: u32,
-    /// The same for months.
+    /// Keeps the last backup of each of this many months that have one.
     pub monthly: u32,
-    /// The same for years.
+    /// Keeps the last backup of each of this many years that have one.
     pub yearly: u32,
 }
 
@@ -447,6 +449,7 @@ impl Retention {
                  last=3,daily=7",
             )
         };
+
         let mut retention = Retention::default();
         let mut named = Vec::new();
         for part in text.split(',') {
@@ -461,6 +464,7 @@ impl Retention {
                 "yearly" => &mut retention.yearly,
                 _ => return Err(form()),
             };
+
             let count = count.trim().parse().ok().filter(|count: &u32| *count <= KEPT_MAX);
             *field = count.ok_or_else(|| {
                 InvalidValue::new(format!("write a count from 0 to {KEPT_MAX} for {name}"))
@@ -470,6 +474,7 @@ impl Retention {
             }
             named.push(name);
         }
+
         if retention == Retention::default() {
             return Err(InvalidValue::new("keep at least one backup, such as with last=1"));
         }

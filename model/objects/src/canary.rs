@@ -1,4 +1,4 @@
-//! What the labels of a service say about its canary updates.
+//! The canary update settings in a service's labels.
 
 use std::{ops::RangeInclusive, time::Duration};
 

@@ -65,7 +65,7 @@ pub fn status_on<'v>(volume: &'v Volume, node_id: &str) -> Option<&'v VolumePubl
     volume.publish_status.iter().find(|status| status.node_id == node_id)
 }
 
-/// What the volume's plugin has reported on a node.
+/// Returns the information that the volume's CSI plugin has reported on a node.
 pub fn csi_info<'n>(volume: &Volume, node: &'n Node) -> Option<&'n NodeCsiInfo> {
     let mut reported = node.description.as_ref()?.csi_info.iter();
     reported.find(|info| plugins::is_same(&info.plugin_name, driver(volume)))

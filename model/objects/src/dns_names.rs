@@ -18,7 +18,7 @@ pub fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmen
     spec.networks.iter().chain(spec.task.iter().flat_map(|task| &task.networks))
 }
 
-/// What resolves to the service on this network, in lower case.
+/// Returns the DNS names that resolve to the service on this network, in lower case.
 pub fn on_network(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
     let mut on_network =
         attachments(spec).filter(|attachment| attachment.target == network_id).peekable();

@@ -33,7 +33,7 @@ const ON_EVERY_NODE: [&str; 17] = [
     "/var/run",
     "/var/run/docker.sock",
 ];
-/// What is below these belongs to the running system, and is no data of a service.
+/// Paths below these belong to the running system, and are not data of a service.
 const SYSTEM_FOLDERS: [&str; 8] = [
     "/dev",
     "/etc/timezone",
@@ -110,7 +110,7 @@ pub fn binds_device(options: &str) -> bool {
     options.split(',').any(|option| matches!(option.trim(), "bind" | "rbind"))
 }
 
-/// The same for the next task of a service.
+/// Returns the host paths of a service's next task.
 pub fn of_spec(spec: &ServiceSpec) -> Vec<HostPath> {
     of_task(spec, spec.task.as_deref())
 }

@@ -21,7 +21,7 @@ pub enum ImageCleanup {
 }
 
 impl ImageCleanup {
-    /// What `on` means, and what a new swarm has.
+    /// The setting that `on` stands for, which is also the default of a new swarm.
     pub const ON: ImageCleanup = ImageCleanup::From(80);
 
     /// The setting of the swarm. A label that cannot be read removes nothing.

@@ -31,7 +31,7 @@ pub const WITHOUT_IPVS: &str = "org.skep.without-ipvs";
 pub struct InvalidLabel {
     /// The name of the label.
     pub label: &'static str,
-    /// What to write instead.
+    /// The explanation for the user, which says what to write instead.
     pub why: String,
 }
 

@@ -30,7 +30,7 @@ const PRIVATE_LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
 /// The longest name of a service.
 const NAME_LENGTH_MAX: usize = 63;
 
-/// What a one-off job is for.
+/// The purpose of a one-off job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A step of `pre_start`.
@@ -70,7 +70,7 @@ pub fn job(
         annotations: Some(Annotations { name, labels, ..Default::default() }),
         task: Some(TaskSpec { restart: Some(never), force_update: 0, ..task }.into()),
         mode: Some(Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 1, total_completions: 1 })),
-        // It needs no virtual address.
+        // The job needs no virtual IP address.
         endpoint: Some(EndpointSpec { mode: ResolutionMode::Dnsrr.into(), ports: Vec::new() }),
         ..Default::default()
     }
@@ -164,24 +164,24 @@ fn apply(container: &mut ContainerSpec, options: &OneOffOptions) {
     (container.tty, container.open_stdin) = (*tty, *stdin);
 }
 
-/// What the job with these annotations is for, and the name of its service.
+/// Returns the purpose of the one-off job with these annotations, and the name of its service.
 pub fn of(annotations: Option<&Annotations>) -> Option<(Purpose, &str)> {
     let labels = &annotations?.labels;
     let named = |purpose, label| Some((purpose, labels.get(label)?.trim()));
     named(Purpose::Run, RUN).or_else(|| named(Purpose::Step, PRE_START))
 }
 
-/// What a job with this spec is for; `None` if it is no one-off job.
+/// Returns the purpose of a job with this spec, or `None` if it is not a one-off job.
 pub fn purpose(spec: &ServiceSpec) -> Option<Purpose> {
     of(spec.annotations.as_ref()).map(|(purpose, _)| purpose)
 }
 
-/// The same for a stored service.
+/// Returns the purpose of a stored service, or `None` if it is not a one-off job.
 pub fn purpose_of_service(service: &Service) -> Option<Purpose> {
     service.spec.as_ref().and_then(purpose)
 }
 
-/// The same for the job of a task.
+/// Returns the purpose of a task's job, or `None` if it is not a one-off job.
 pub fn purpose_of_task(task: &Task) -> Option<Purpose> {
     of(task.service_annotations.as_ref()).map(|(purpose, _)| purpose)
 }

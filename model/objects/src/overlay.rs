@@ -85,7 +85,7 @@ impl<'t> Overlay<'t> {
         set.filter(|mtu| *mtu > 0).unwrap_or(DEFAULT_MTU)
     }
 
-    /// What engines subtract from the MTU for their headers.
+    /// Returns the bytes that engines subtract from the MTU for their VXLAN and IPsec headers.
     pub fn header_bytes(&self) -> u32 {
         VXLAN_HEADER_BYTES + if self.is_encrypted() { IPSEC_HEADER_BYTES } else { 0 }
     }

@@ -39,7 +39,7 @@ const DEFAULT_PROJECTS: u32 = 16;
 /// By default, Docker's bridges have the gateways 172.17.0.1 to 172.31.0.1.
 const DOCKER_BRIDGES: RangeInclusive<u8> = 17..=31;
 
-/// What an administrator can choose.
+/// The settings of the proxy that an administrator can change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxySettings {
     /// The senders whose `X-Forwarded-For` is believed.
@@ -103,7 +103,7 @@ impl ProxySettings {
         ];
         if !self.trusted_proxies.is_empty() {
             let mut trusted = without_gateways(&self.trusted_proxies);
-            // The same networks in another order must not restart the proxy.
+            // Sort the networks, so that the same ones in another order do not restart the proxy.
             trusted.sort_unstable();
             trusted.dedup();
             let list = Vec::from_iter(trusted.iter().map(IpNet::to_string)).join(",");
@@ -114,7 +114,8 @@ impl ProxySettings {
     }
 }
 
-/// What the current defaults would change for a proxy that an earlier version has deployed.
+/// Lists the shortcomings of a proxy that an earlier version has deployed, which the current
+/// defaults would fix.
 pub fn improvements(spec: &ServiceSpec) -> Vec<&'static str> {
     let Some(options) = TraefikOptions::of(spec).filter(TraefikOptions::are_known) else {
         return Vec::new();
@@ -162,7 +163,7 @@ fn bridge_label(spec: &ServiceSpec) -> Option<bool> {
     labels::boolean(container.labels.get(BRIDGE_LABEL)?).ok()
 }
 
-/// The same networks without the gateways of Docker's bridges. Docker forwards some connections
+/// Returns the networks without the gateways of Docker's bridges. Docker forwards some connections
 /// from there, such as those over IPv6, so anybody may be behind that address. A gateway that is
 /// named alone stays, and so does the network of all addresses.
 pub fn without_gateways(networks: &[IpNet]) -> Vec<IpNet> {

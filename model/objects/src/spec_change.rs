@@ -1,4 +1,4 @@
-//! What a service keeps of its current spec when it gets another one.
+//! Decides which parts of its current spec a service keeps when it gets a new one.
 
 use skep_proto::{skep::SpecChange, swarmkit::ServiceSpec};
 

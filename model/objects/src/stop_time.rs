@@ -7,7 +7,7 @@ use skep_proto::swarmkit::{TaskSpec, restart_policy::RestartCondition};
 
 /// The label of the container. Older managers would refuse it with the prefix of settings.
 pub const LABEL: &str = "org.skep.stop";
-/// What the engine gives a container.
+/// The time that the engine gives a container to stop, unless it is told otherwise.
 pub const ENGINE_DEFAULT: Duration = Duration::from_secs(10);
 /// A shutdown waits at most this long for a task.
 pub const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10 * 60);

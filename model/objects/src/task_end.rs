@@ -41,7 +41,7 @@ pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
     if was_running && state(new) == TaskState::Shutdown as i32 && !has_labels {
         return;
     }
-    // It keeps the time of its last status, at which it began to run.
+    // An orphaned task keeps the time of its last status, at which it began to run.
     if was_running && state(new) == TaskState::Orphaned as i32 {
         return;
     }

@@ -18,7 +18,7 @@ const PREFIXES: [&str; 2] = ["traefik.http.routers.", "traefik.tcp.routers."];
 pub struct TlsName {
     /// A valid host name in lower case.
     pub name: String,
-    /// That of the router, or else that of its entry point.
+    /// The certificate resolver of the router, or else that of its entry point.
     pub resolver: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! What the update status of a service means. Docker's states do not tell: a canary that waits for
-//! the operator is stored as paused, like an update that has failed.
+//! Interprets the update status of a service. Docker's states are ambiguous: a canary that waits
+//! for the operator is stored as paused, like an update that has failed.
 
 use skep_proto::{
     canary::{awaits_promotion, is_holding, step_message},

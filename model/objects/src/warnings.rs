@@ -1,5 +1,5 @@
-//! What a valid spec probably does not mean. Commands, deployments, dry runs and `skep doctor` show
-//! these sentences.
+//! Warnings about a spec that is valid, but probably not what the user intends. Commands,
+//! deployments, dry runs and `skep doctor` show these sentences.
 
 use skep_proto::{
     local_data::is_local_data,

@@ -21,7 +21,7 @@ use crate::{
     pins,
 };
 
-/// What the scheduler must do with a task.
+/// The decision that the scheduler must carry out for a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// Assign it, and record its data.

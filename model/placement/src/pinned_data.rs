@@ -49,7 +49,7 @@ pub fn restores(service: &Service, task: &Task, name: &str) -> bool {
         && of_task(task).iter().any(|volume| volume.name == name && !volume.is_read_only)
 }
 
-/// The same data in another state.
+/// Returns a copy of the record with another state.
 pub fn in_state(data: &PinnedData, state: State) -> PinnedData {
     PinnedData { state: state.into(), ..data.clone() }
 }
@@ -77,7 +77,7 @@ pub fn supersedes(data: &PinnedData, mark: &DataMark) -> bool {
 pub struct Obstacle {
     /// Completes "the volume".
     pub cause: String,
-    /// What the operator can do. It ends with the effect of [`Obstacle::accept`].
+    /// The advice for the operator. It ends with the effect of [`Obstacle::accept`].
     pub advice: String,
     /// The arguments of the `skep` command that lets tasks start on what the node has.
     pub accept: Vec<String>,
@@ -94,6 +94,7 @@ pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
     let fill = format!(
         "{FILL_ADVICE}, or name the node that has it with 'skep volume pin --node NODE {name}'"
     );
+
     let (cause, advice) = match state {
         State::Missing => (
             format!("had data on {hostname}, but does not exist there or is empty"),
@@ -119,6 +120,7 @@ pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
         ),
         State::Claimed | State::Matching | State::Accepted | State::AcceptedEmpty => return None,
     };
+
     let empty = matches!(state, State::Missing | State::Awaited).then_some("--empty");
     let words = ["volume", "accept"].into_iter().chain(empty).chain(["--node", hostname, name]);
     Some(Obstacle { cause, advice, accept: words.map(str::to_owned).collect() })

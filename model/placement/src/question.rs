@@ -1,5 +1,6 @@
-//! What the leader must ask nodes before a task is assigned. Their last reports are not enough: a
-//! volume or a path may have been removed since. Each question has a label of the task.
+//! The questions that the leader must ask nodes before a task is assigned. Their last reports are
+//! not enough: a volume or a path may have been removed since. Each question is kept in a label of
+//! the task, whose value goes through these steps:
 //!
 //! 1. `NODE`: the scheduler proposes this node, and holds the task.
 //! 2. `NODE SECONDS RESULT`: the leader has answered. The scheduler looks at the task again, and

@@ -15,7 +15,7 @@ impl Typed for Autoscaling {
     }
 }
 
-/// What the autoscaler has done with a service; empty if nothing.
+/// Returns the autoscaler's record for a service; an empty one if it has done nothing yet.
 pub fn get(tables: &Tables, service_id: &str) -> Result<Autoscaling, ReadError> {
     let empty = || Autoscaling { service_id: service_id.to_owned(), ..Default::default() };
     Ok(crate::get(tables, &[service_id])?.unwrap_or_else(empty))

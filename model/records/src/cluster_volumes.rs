@@ -1,4 +1,4 @@
-//! What is stored about a cluster volume beside SwarmKit's object.
+//! Skep's record of a cluster volume, which is stored beside SwarmKit's object.
 
 use skep_proto::skep::ClusterVolumeRecord;
 use skep_store::{Tables, Tx};

@@ -37,7 +37,7 @@ pub fn forget(tx: &mut Tx, node_id: &str) -> Result<(), StoreError> {
     remove::<EngineKeys>(tx, &[node_id]).map_or(Ok(()), |write| write.apply(tx))
 }
 
-/// What engines tell keys apart by.
+/// Returns the identity by which engines distinguish keys: the subsystem and the Lamport time.
 pub fn id(key: &EncryptionKey) -> NetworkKeyId {
     NetworkKeyId { subsystem: key.subsystem.clone(), lamport_time: key.lamport_time }
 }

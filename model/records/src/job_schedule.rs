@@ -22,7 +22,7 @@ impl Typed for JobSchedule {
     }
 }
 
-/// What a job has done; empty if nothing is known.
+/// Returns the record of a scheduled job's runs; an empty one if nothing is known.
 pub fn get(tables: &Tables, service_id: &str) -> Result<JobSchedule, ReadError> {
     Ok(crate::get(tables, &[service_id])?.unwrap_or_default())
 }

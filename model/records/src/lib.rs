@@ -58,8 +58,8 @@ pub trait Typed: prost::Message + Default {
     /// object of a higher version is neither read nor replaced.
     const VERSION: u32;
 
-    /// What identifies the object among those of its kind. The first elements select groups in
-    /// [`list`].
+    /// Returns the key that identifies the object among those of its kind. The first elements
+    /// select groups in [`list`].
     fn key(&self) -> Vec<String>;
 }
 

@@ -11,10 +11,10 @@ use crate::{Typed, name};
 /// Why a stored object cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// It has a higher version than this program knows.
+    /// The record has a higher version than this program knows.
     #[error("{0} was written by a newer version of Skep; upgrade this program")]
     Newer(String),
-    /// It is not a message of its kind.
+    /// The record cannot be decoded as a message of its kind.
     #[error("{0} is damaged")]
     Damaged(String),
 }

@@ -39,7 +39,7 @@ impl Typed for ImageBackup {
 /// Why a spec cannot have its image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    /// It was never pushed, or has been removed.
+    /// The image was never pushed, or has been removed.
     #[error("the swarm has no image {0}; see 'skep image ls', and send it with 'skep image push'")]
     Unknown(String),
     /// No manager has its files.

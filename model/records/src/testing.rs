@@ -4,7 +4,7 @@ use skep_store::{StoreError, Tx};
 
 use crate::{Typed, Write, repair};
 
-/// What makes an object unreadable.
+/// The reason why a test object is unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
     Newer,

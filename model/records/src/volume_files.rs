@@ -1,4 +1,5 @@
-//! What a volume has got from a project's folder, and the changes from one such list to another.
+//! Lists of the files that a volume has received from a project's folder, and the changes from one
+//! such list to another.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -119,7 +119,7 @@ fn a_node_matches_what_it_is() {
         ("node.ip==10.2.0.0/16", false, false),
         ("node.ip==::1", false, false),
         ("node.ip!=::1", true, true),
-        // What cannot be read matches nothing, whatever the operator.
+        // An invalid address or an unknown key matches nothing, whatever the operator.
         ("node.ip!=10.1", false, false),
         ("node.ip==10.1", false, false),
         ("node.unknown==x", false, false),

@@ -27,7 +27,7 @@ pub enum CpuTarget {
     NanoCpus(u64),
 }
 
-/// What happens at a due time of a job while a run has not ended.
+/// The policy for a scheduled job that becomes due while its previous run has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overlap {
     /// No run starts for it.

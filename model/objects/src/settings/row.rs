@@ -12,7 +12,7 @@ type Validate = fn(&ServiceSettings<'_>) -> Result<(), InvalidLabel>;
 pub struct Setting {
     /// The label of the service.
     pub label: &'static str,
-    /// What the setting does, as in `--help`.
+    /// The description of the setting, as in `--help`.
     pub help: &'static str,
     /// How a value is written.
     pub form: ValueForm,

@@ -49,7 +49,8 @@ impl Members {
         by_name.contains_key(spec_name(spec)).then(|| Members::new(by_name.into_values().cloned()))
     }
 
-    /// The same for the current spec of a service.
+    /// Returns the group of a service with its current spec, as unfinished deployments will leave
+    /// it.
     pub fn of_service(tables: &Tables, service: &Service) -> Option<Members> {
         Members::of(tables, service.spec.as_ref()?)
     }

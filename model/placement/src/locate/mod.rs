@@ -23,7 +23,7 @@ mod one_off;
 mod slot;
 mod stopped_machine;
 
-/// What needs a node.
+/// The task or the services to find a node for.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject<'a> {
     /// A task. It keeps the node that its label names, where that is possible.

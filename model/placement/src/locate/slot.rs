@@ -136,7 +136,8 @@ impl DataOfSlot<'_> {
         }
     }
 
-    /// Of several nodes, a slot keeps the one that it had. New slots take them in turn.
+    /// Chooses one of the nodes that a volume is pinned to. A slot keeps the node that it had; new
+    /// slots are distributed round-robin.
     fn choose(&self, pins: Vec<VolumePin>, labelled: Option<NodeId>) -> Option<NodeId> {
         let mut nodes: Vec<NodeId> =
             pins.iter().filter_map(|pin| pin.node_id.parse().ok()).collect();

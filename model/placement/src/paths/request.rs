@@ -1,4 +1,4 @@
-//! What a held task needs, and the writes that answer it.
+//! The path check that a held task waits for, and the store writes that answer it.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct Request {
     pub paths: Vec<HostPath>,
     /// The node that it must get anyway.
     pub required: Option<NodeId>,
-    /// That node, or else the scheduler's.
+    /// The node to ask first: the required one, or else the one that the scheduler proposed.
     pub first: Arc<Node>,
     /// Whether another node may be the one with its data.
     pub looks_elsewhere: bool,

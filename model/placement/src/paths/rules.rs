@@ -6,16 +6,16 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{host_paths::HostPath, quote::bare};
 use skep_proto::skep::found_paths::State::{self, Filled, Missing};
 
-/// What is known about the paths on a node.
+/// A node's answer about a task's host paths, or why there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The state of each.
     Has(Vec<State>),
-    /// It cannot be asked. Only its engine can tell, by taking or rejecting a task.
+    /// The node cannot be asked. Only its engine can tell, by accepting or rejecting a task.
     Unknown,
     /// Its engine has rejected a task.
     Rejected,
-    /// It is down, or has not answered.
+    /// The node is down, or has not answered.
     Silent,
 }
 

@@ -170,12 +170,16 @@ fn choose(
         let slot = slot.map(|slot| format!(".{slot}")).unwrap_or_default();
         return refused(format!("{name}{slot} is not kept on any node"));
     }
+
+    // If no slot was named and the service has tasks, release only the slots that wait for their
+    // node.
     let waits = |record: &StickySlot| {
         alive.iter().any(|task| task.slot == record.slot && waits_for_node(task))
     };
     if slot.is_none() && !alive.is_empty() {
         chosen.retain(waits);
     }
+
     let is_chosen = |task: &&Arc<Task>| {
         chosen.is_empty() || chosen.iter().any(|record| record.slot == task.slot)
     };
@@ -186,6 +190,7 @@ fn choose(
             task.slot
         ));
     }
+
     match chosen.len() {
         0 => refused(format!("no task of {name} waits for its node")),
         count if count > BATCH_CHANGES_MAX => {

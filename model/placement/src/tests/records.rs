@@ -96,6 +96,7 @@ async fn a_slot_takes_the_node_only_of_a_task_that_shows_its_data() {
         sticky path            | slot@a task:failed@a          | db.1@a+
         sticky data            | task:failed@b task:pending    | db.1@b data@b
     ";
+
     check(table, |tx, case, _| {
         let tasks: Vec<_> = tx.all::<Task>().cloned().collect();
         let source = TaskSource::of_task(&case.service, &case.task);

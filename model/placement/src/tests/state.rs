@@ -33,6 +33,7 @@ pub fn service(name: &str, traits: &str) -> Service {
         target: "/data".into(),
         ..Default::default()
     };
+
     for word in traits.split_whitespace() {
         match word {
             "sticky" => labels.push((labels::STICKY, "true")),
@@ -57,6 +58,7 @@ pub fn service(name: &str, traits: &str) -> Service {
             volume => mounts.push(mount(Type::Volume, volume)),
         }
     }
+
     let labels = labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
     let runtime = Some(Runtime::Container(ContainerSpec { mounts, ..Default::default() }));
     let spec = ServiceSpec {
@@ -99,6 +101,7 @@ pub fn add(
     let pin = pins::new(tx, name, node_id);
     let data =
         |state: State| Some(PinnedData { id: "x".into(), generation: 1, state: state.into() });
+
     match kind {
         "label" => skep_proto::sticky::pin(task, Some(node(node_id))),
         "slot" => {
@@ -212,6 +215,7 @@ fn stored_task(tx: &Tx, traits: &str, node_id: &str) -> Task {
     let number = tx.count::<Task>() as i64;
     (task.id, task.node_id) = (format!("t{number}"), node_id.into());
     task.meta.get_or_insert_default().created_at = Some(at(number));
+
     for word in traits.split(',') {
         match word {
             "data" => {}

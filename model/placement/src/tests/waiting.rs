@@ -1,4 +1,4 @@
-//! What lets a task that waits continue.
+//! Tests of the events that let a waiting task continue.
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ use crate::ReadResult as _;
 pub enum Hold {
     /// The text is about the versions. Not even a request overrides it.
     MajorVersion(String),
-    /// It has run, and failed.
+    /// The new image has been run, and has failed.
     Tried,
     /// The service has had it, and the user has gone back.
     RolledBack,
@@ -109,7 +109,7 @@ impl fmt::Display for Hold {
     }
 }
 
-/// Who wants an update.
+/// The trigger of an update.
 #[derive(Clone, Copy)]
 pub enum Cause<'c> {
     /// The window of one of its services.

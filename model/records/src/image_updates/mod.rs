@@ -162,7 +162,8 @@ fn is_loaded_by_hand(saved: &SavedVolume) -> bool {
     saved.is_dump && !data_names::is_volume(&saved.name)
 }
 
-/// What the commands of [`way_back`] leave to the user, as a sentence.
+/// Returns a sentence on what the user must still do by hand after the commands of [`way_back`], if
+/// anything.
 pub fn left_to_user(update: &ImageUpdate) -> Option<&'static str> {
     update.backups.iter().any(is_loaded_by_hand).then_some(
         "The dump of a host path is only written to a file. Load it into an empty database; see \

@@ -18,13 +18,13 @@ const MISSED_MAX: u32 = 2;
 pub enum UpdateStatus {
     /// Its image is built, or has a digest that the user has written.
     NoTag,
-    /// It was deployed without a lookup, so there is nothing to compare with.
+    /// The service was deployed without a registry lookup, so there is no digest to compare with.
     NoDigest,
     /// No check has seen its image yet.
     NotChecked,
     /// Its checks are refused, or have failed for days.
     CannotCheck(FailedCheck),
-    /// It had the image of its tag at this time, in Unix seconds.
+    /// The service had the current image of its tag at this time, in Unix seconds.
     Current(i64),
     /// Its next window, or a request, applies the new image.
     Due,
@@ -41,10 +41,13 @@ impl Applications<'_> {
         let record = record.unwrap_or_default();
         let is_of_spec = record.image == image_of(service.task_spec());
         let has_new_image = is_of_spec && !record.digest.is_empty();
+
+        // Without a window, a service has a status only if a new image is known.
         if !has_window(service) {
             let hold = || self.hold(service, &record, Cause::Request(&[]));
             return has_new_image.then(|| hold().map_or(UpdateStatus::Due, UpdateStatus::Held));
         }
+
         let Some(image) = image_of_tag(service) else { return Some(UpdateStatus::NoTag) };
         if image.digest.is_none() {
             return Some(UpdateStatus::NoDigest);
@@ -54,11 +57,13 @@ impl Applications<'_> {
         {
             return Some(UpdateStatus::CannotCheck(failed.clone()));
         }
+
         if !has_new_image {
             let is_checked = is_of_spec && record.checked_at != 0;
             let current = UpdateStatus::Current(record.checked_at);
             return Some(if is_checked { current } else { UpdateStatus::NotChecked });
         }
+
         Some(match self.hold(service, &record, Cause::Window) {
             Some(hold) => UpdateStatus::Held(hold),
             None if record.missed_updates >= MISSED_MAX => {

@@ -68,6 +68,8 @@ impl Cipher {
     ) -> Result<bool, BackupError> {
         let name = format!("block {}", self.number);
         let damaged = || BackupError::Damaged(name.clone());
+
+        // Validate the head before allocating memory for the length that it states.
         let mut found = [0; HEAD_BYTES];
         read_part(input, &mut found, &name)?;
         let head = u32::from_le_bytes(*found.first_chunk().ok_or_else(damaged)?);
@@ -76,11 +78,13 @@ impl Cipher {
         if found != self.head(head) || len > len_max {
             return Err(damaged());
         }
+
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.resize(len, 0);
         read_part(input, &mut buffer, &name)?;
         let (nonce, aad) = (self.nonce(), Aad::from(head.to_le_bytes()));
         let opened = self.key.open_in_place(nonce, aad, &mut buffer).map_err(|_| damaged())?;
+
         let (plain_len, packed) = opened.split_first_chunk().ok_or_else(damaged)?;
         let plain_len = u32::from_le_bytes(*plain_len) as usize;
         if plain_len > BLOCK_BYTES {
@@ -91,6 +95,7 @@ impl Cipher {
         if unpacked != plain_len {
             return Err(damaged());
         }
+
         self.buffer = buffer;
         self.number += 1;
         Ok(head & END != 0)

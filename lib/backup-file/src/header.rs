@@ -79,6 +79,9 @@ pub fn create(
 /// Reads the header, and derives the key.
 pub fn read(input: &mut impl Read, passphrase: Option<&Passphrase>) -> Result<Key, BackupError> {
     let damaged = || BackupError::Damaged("the header".to_owned());
+
+    // Read the magic and the version first. They have their own checksum, so that another version
+    // can be told from damage.
     let mut header = [0; HEADER_BYTES];
     let (start, rest) = header.split_at_mut(START_BYTES);
     let (first, others) = start.split_at_mut(1);
@@ -98,16 +101,19 @@ pub fn read(input: &mut impl Read, passphrase: Option<&Passphrase>) -> Result<Ke
     if found != VERSION {
         return Err(BackupError::UnknownVersion { found, supported: VERSION });
     }
+
     read_part(input, rest, "the header")?;
     let (said, sum) = header.split_at(HEADER_BYTES - CHECKSUM_BYTES);
     if checksum(said) != sum {
         return Err(damaged());
     }
+
     let (settings, keys) = said[START_BYTES..].split_at(1 + size_of::<u32>());
     let (salt, check) = keys.split_at(SALT_BYTES);
     let sealed = settings[0] != 0;
     let iterations = u32::from_le_bytes(settings[1..].try_into().map_err(|_| damaged())?);
     let iterations = NonZeroU32::new(iterations).filter(|count| count.get() <= ITERATIONS_MAX);
+
     match (sealed, passphrase) {
         (true, None) => return Err(BackupError::NeedsPassphrase),
         (false, Some(_)) => return Err(BackupError::NotSealed),

@@ -46,7 +46,8 @@ impl Hashes {
 pub struct Blocks {
     store: Option<File>,
     store_end: u64,
-    /// It is random, so that nobody can prepare two blocks with the same hash.
+    /// The seed of the block hashes. It is random, so that nobody can prepare two blocks with the
+    /// same hash.
     seed: u64,
     buffer: Vec<u8>,
 }

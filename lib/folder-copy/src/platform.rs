@@ -29,7 +29,8 @@ mod calls {
         Ok(fs::fallocate(file, flags, offset, length)?)
     }
 
-    /// It is only a hint, so a failure does no harm.
+    /// Asks the kernel to start writing this range to the disk. It is only a hint, so a failure is
+    /// ignored.
     pub fn start_writeback(file: &File, offset: u64, length: u64) {
         let _ = fs::fadvise(file, offset, NonZeroU64::new(length), Advice::DontNeed);
     }

@@ -33,7 +33,7 @@ pub enum Round {
     Last,
 }
 
-/// What the receiver has of one path.
+/// The state of one path as it was last sent to the receiver.
 struct Sent {
     /// `None` if the file may have changed without getting another version.
     version: Option<u64>,

@@ -13,7 +13,7 @@ pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     // The name is fixed, so that the next write removes a key that a crash has left in it.
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
-    // It is removed instead of truncated, because it could have another mode.
+    // An old temporary file is removed instead of truncated, because it could have another mode.
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -27,7 +27,7 @@ const RESETS_MAX: u32 = 1024;
 /// The answer to this ping shows that the peer knows of the shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 
-/// What the peer must send next.
+/// The input that the peer must send next.
 enum Expected {
     Preface,
     Settings,

@@ -8,12 +8,12 @@ use httlib_huffman::DecoderSpeed;
 
 use crate::error::{Code, ProtocolError};
 
-/// What is remembered of a client's headers. Go's clients add the timeout of each call, which is
-/// never the same, so a table of any size fills up.
+/// The size of the dynamic table for a client's headers. Go's clients add the timeout of each call,
+/// which is never the same, so a table of any size fills up.
 pub const TABLE_BYTES: u32 = 1024;
 /// The size that a client may use until it has seen ours.
 const DEFAULT_TABLE_BYTES: usize = 4096;
-/// What a field counts besides its name and value.
+/// The bytes that a field counts towards the table size, besides its name and value.
 const FIELD_OVERHEAD_BYTES: usize = 32;
 /// Begins the first header block of a server: its table has the size zero, whatever the client
 /// allows.
@@ -71,9 +71,14 @@ impl Decoder {
             bytes += name.len() + value.len() + FIELD_OVERHEAD_BYTES;
             (bytes <= bytes_max).then(|| field(name, value)).ok_or_else(too_large)
         };
+
+        // Updates of the table size may come only at the start of a block.
         while let [0x20..0x40, ..] = block {
             self.resize(integer(&mut block, 5)?)?;
         }
+
+        // The first byte selects the representation: an indexed field, a literal that is added to
+        // the table, or a literal that is not.
         while let Some(first) = block.first() {
             match first {
                 0x80.. => {

@@ -28,8 +28,8 @@ use http::Response;
 pub use server::Server;
 use tonic::body::Body;
 
-/// What a handler returns for a request. It is dropped when the peer cancels the call, or the
-/// connection ends.
+/// The future that a handler returns for a request. It is dropped when the peer cancels the call,
+/// or the connection ends.
 pub type ResponseFuture = BoxFuture<'static, Response<Body>>;
 
 /// Limits of a connection.

@@ -79,7 +79,8 @@ pub fn redact(access: &ResticAccess, text: &str) -> String {
     text
 }
 
-/// It ends at the last `@`, so it is also hidden if it has characters that should be escaped.
+/// Returns the position of the password in a URL. The password ends at the last `@`, so it is also
+/// hidden if it has characters that should be escaped.
 fn password_in(url: &str) -> Option<Range<usize>> {
     if url.starts_with('/') || url.starts_with("sftp:") {
         return None;

@@ -42,11 +42,11 @@ pub struct Call {
     pub host_name: Option<HostName>,
 }
 
-/// What becomes of the standard output.
+/// The handling of restic's standard output.
 pub enum Stdout {
     Keep,
     Ignore,
-    /// It has lines of JSON. Only the summary is kept.
+    /// The output is parsed as lines of JSON that report progress. Only the summary is kept.
     Progress(Progress),
 }
 

@@ -28,7 +28,8 @@ pub const SWARM_FILE: &str = "swarm.backup";
 const HOST_PREFIX: &str = "skep-";
 const RECEIPT_TAG: &str = "receipt";
 const PARTIAL_TAG: &str = "partial";
-/// What a tag encodes in the name of a host path. The names of volumes have none of these.
+/// The characters that are percent-encoded when a tag holds the name of a host path. Volume names
+/// have none of them.
 const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'_').remove(b'.').remove(b'-').remove(b':').remove(b'/');
 
@@ -121,6 +122,8 @@ impl Catalog {
         let is_receipt = |snapshot: &&Snapshot| snapshot.tags.iter().any(|tag| tag == RECEIPT_TAG);
         let (receipts, others): (Vec<_>, Vec<_>) = snapshots.iter().partition(is_receipt);
         let receipts = BTreeMap::from_iter(receipts.into_iter().map(|one| (attempt(one), one)));
+
+        // Count the parts of each run that have a receipt, but whose data snapshot is gone.
         let with_data = BTreeSet::from_iter(others.iter().map(|one| attempt(one)));
         let without_data = receipts.values().filter(|one| !with_data.contains(&attempt(one)));
         let mut lost_parts: BTreeMap<_, usize> = BTreeMap::new();
@@ -129,6 +132,8 @@ impl Catalog {
             let history = value(receipt, "history").unwrap_or_default();
             *lost_parts.entry((swarm, history.to_owned())).or_default() += 1;
         }
+
+        // A backup is confirmed only if it has a receipt.
         let mut catalog = Catalog::default();
         for snapshot in others {
             let Some(backup) = described(snapshot) else { continue };
@@ -143,6 +148,7 @@ impl Catalog {
                 None => catalog.unconfirmed.push(backup),
             }
         }
+
         catalog.set_aside_incomplete_runs(&lost_parts);
         catalog.backups.sort_by_key(|backup| Reverse((backup.number, backup.created_at)));
         catalog
@@ -170,8 +176,9 @@ impl Catalog {
         self.mark(swarm, |backup| !history::includes(own, backup));
     }
 
-    /// The same for a name from before a restore. The original may have made backups after the
-    /// restored state, so those that continue its history are not foreign.
+    /// Marks the backups under a name that the swarm had before a restore, if their history has
+    /// diverged from its own. The original may have made backups after the restored state, so those
+    /// that continue its history are not foreign.
     pub fn mark_diverged(&mut self, swarm: &str, own: &[BackupStamp]) {
         self.mark(swarm, |backup| history::have_diverged(own, &backup.history));
     }

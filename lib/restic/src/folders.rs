@@ -32,11 +32,11 @@ pub enum Source {
     Copy,
 }
 
-/// What [`Restic::save_folder`] saves.
+/// The parameters of [`Restic::save_folder`].
 pub struct Save<'s> {
     /// A folder or a file. The snapshot has only its last name.
     pub path: &'s Path,
-    /// What it is.
+    /// Whether the files may change while they are read.
     pub source: Source,
     /// The host of the snapshot.
     pub host: &'s str,

@@ -131,7 +131,8 @@ impl Restic {
     }
 }
 
-/// It is the same after a rebuild, so the repository needs no further key then.
+/// Derives the nodes' password from the operator's password and the repository's ID. The result is
+/// the same after a rebuild, so the repository needs no further key then.
 fn node_password(password: &str, repository_id: &str) -> String {
     let (salt, mut key) = (format!("skep nodes {repository_id}"), [0_u8; 32]);
     derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt.as_bytes(), password.as_bytes(), &mut key);

@@ -38,7 +38,7 @@ struct Lock {
     age: Duration,
 }
 
-/// What may be done about the locks in the way.
+/// The options for clearing the locks that block a command.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Removal {
     /// The host names under which to run `unlock`.

@@ -23,7 +23,7 @@ const FORGET_BATCH: usize = 500;
 const REPACK_LIMIT: &str = "--max-repack-size=2G";
 const ID_DIGITS: usize = 64;
 
-/// What restic lists of a snapshot.
+/// A snapshot as restic lists it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Snapshot {

@@ -112,6 +112,7 @@ fn token(rest: &str, is_strict: bool) -> Result<(Token<'_>, &str), ErrorKind> {
             return Ok((Token::Punct(punct), after));
         }
     }
+
     match first {
         '"' => quoted(rest, '"', "unterminated quoted string"),
         '\'' => quoted(rest, '\'', "unterminated character constant"),

@@ -305,6 +305,7 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
             }
             _ => return Err(ErrorKind::syntax("unexpected token in an action")),
         };
+
         while let Some(&Token::Field(name)) = self.tokens.peek() {
             fields.push(name);
             self.tokens.next();

@@ -22,9 +22,9 @@ pub enum Node<'t> {
 pub struct Text<'t> {
     /// The text.
     pub text: &'t str,
-    /// It follows `-}}`, which removes leading white space.
+    /// Whether the text follows `-}}`, which removes its leading white space.
     pub trims_start: bool,
-    /// It precedes `{{-`, which removes trailing white space.
+    /// Whether the text precedes `{{-`, which removes its trailing white space.
     pub trims_end: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct Branch<'t> {
     pub keyword: Keyword,
     /// The value.
     pub pipeline: Pipeline<'t>,
-    /// What follows, up to the next `else` or `end`.
+    /// The nodes that the condition guards, up to the next `else` or `end`.
     pub body: Vec<Node<'t>>,
 }
 

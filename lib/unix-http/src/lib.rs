@@ -48,7 +48,7 @@ pub enum Error {
 /// A response with its whole body.
 #[derive(Debug)]
 pub struct Reply {
-    /// It may be that of an error.
+    /// The HTTP status, which may be an error status.
     pub status: StatusCode,
     /// The whole body.
     pub body: Bytes,

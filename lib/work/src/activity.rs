@@ -25,7 +25,7 @@ macro_rules! activities {
                 }
             }
 
-            /// What the operator can do while it fails.
+            /// Returns the advice for the operator while this activity fails.
             pub const fn advice(self) -> &'static str {
                 match self {
                     $(Activity::$name => $advice,)*

@@ -14,7 +14,7 @@ use crate::{
     failures::{self, Reporter, Source},
 };
 
-/// The same error is logged at most once in this time.
+/// The minimum interval between two log lines for the same error.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);

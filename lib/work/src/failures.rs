@@ -36,7 +36,7 @@ thread_local! {
 /// An activity that keeps failing for one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failing {
-    /// What fails.
+    /// The activity that fails.
     pub activity: Activity,
     /// The object or peer that it fails for, or empty.
     pub subject: String,

@@ -55,7 +55,7 @@ impl<T: Write> Write for Hashed<T> {
     }
 }
 
-/// What a reader has seen of the checksum.
+/// Whether a reader has seen an archive's checksum announced, and whether it has verified it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Checksum {
     Absent,

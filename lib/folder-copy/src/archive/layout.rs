@@ -11,7 +11,8 @@ use crate::{entry::Entry, error::invalid};
 pub enum Layout {
     /// The paths stay as they are.
     AsIs,
-    /// The same, but an archive whose entries are all in one top folder is an error.
+    /// The paths stay as they are, but an archive whose entries are all in one top folder is an
+    /// error.
     WithoutTopFolder,
     /// This folder of the archive becomes the target. All other entries are left out.
     FromFolder(String),

@@ -130,6 +130,9 @@ fn read_content(
     if entry.kind() != FileType::RegularFile || entry.is_hard_link {
         return target.map_or(Ok(()), |target| target.add(entry));
     }
+
+    // A sparse file has a map of its extents: after a GNU header, or at the start of the content in
+    // the pax format.
     let stored_size = pax.number_or("size", header.entry_size())?;
     let mut map = None;
     entry.size = stored_size;
@@ -147,6 +150,7 @@ fn read_content(
         ));
     }
     entry.is_sparse = map.is_some();
+
     if let Some(target) = &mut target {
         target.add(entry)?;
     }
@@ -159,6 +163,7 @@ fn read_content(
             }
         }
     }
+
     if content.limit() > 0 {
         return Err(damaged());
     }
@@ -177,6 +182,7 @@ fn entry(header: &Header, pax: &Pax) -> io::Result<Entry> {
         EntryType::Block => FileType::BlockDevice,
         _ => return Err(invalid("the archive is incremental, or has an unknown type of entry")),
     };
+
     let (path, link) = (header.path_bytes(), header.link_name_bytes().unwrap_or_default());
     let link = pax.get("linkpath").unwrap_or(&link);
     let is_hard_link = header.entry_type().is_hard_link();
@@ -185,6 +191,7 @@ fn entry(header: &Header, pax: &Pax) -> io::Result<Entry> {
     let [major, minor] =
         [header.device_major(), header.device_minor()].map(|part| part.ok().flatten().unwrap_or(0));
     let type_bits: u32 = kind.as_raw_mode() as _;
+
     Ok(Entry {
         path: normalized(pax.get("GNU.sparse.name").or(pax.get("path")).unwrap_or(&path)),
         mode: type_bits | header.mode()? & 0o7777,

@@ -15,7 +15,7 @@ pub fn unpack(input: &mut dyn Read, target: &mut Target, layout: &Layout) -> io:
     unpack_with(input, target, layout, Ok)
 }
 
-/// The same, and `filter` changes or refuses each entry.
+/// Unpacks an archive like `unpack`, and lets `filter` change or refuse each entry.
 pub(super) fn unpack_with(
     input: &mut dyn Read,
     target: &mut Target,

@@ -28,7 +28,7 @@ const READ_BY_OTHERS: u32 = 0o004;
 const PERMISSIONS: u32 = 0o777;
 const FOLDER_MODE: u32 = 0o755;
 
-/// What a path has now.
+/// The current content of a path in the folder.
 pub enum Present {
     Entry {
         kind: Kind,
@@ -84,7 +84,7 @@ impl Present {
         if *kind != Kind::File {
             return true;
         }
-        // Of a file's mode, only the permission to execute follows the change.
+        // A change sets only the execute permission of an existing file, so only that is compared.
         access.is_some_and(|access| (access.mode & EXECUTE == 0) == (change.mode & EXECUTE == 0))
     }
 

@@ -30,7 +30,7 @@ pub const STAGED_BYTES_MAX: u64 = 1 << 30;
 /// The mode of an overwritten file that returns, if the earlier state has no file at its path.
 const OVERWRITTEN_MODE: u32 = 0o644;
 
-/// What a path has after its change.
+/// The type of a path after its change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Kind {
@@ -51,7 +51,7 @@ pub struct Change {
     /// Relative to the folder.
     #[prost(string, tag = "1")]
     pub path: String,
-    /// What it is afterwards.
+    /// The type of the path after the change.
     #[prost(enumeration = "Kind", tag = "2")]
     pub kind: i32,
     /// The [`digest`] that it has afterwards.
@@ -101,7 +101,7 @@ pub struct Merge {
     pub is_staged: bool,
 }
 
-/// What a merge has found. Folders are listed only if they are in conflict.
+/// The result of a merge. Folders are listed only if they are in conflict.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Outcome {
     /// The files that get other content.

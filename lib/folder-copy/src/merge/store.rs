@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 
 /// The store keeps this much for rollbacks, however old it is.
 const BYTES_MAX: u64 = 2 * super::BYTES_MAX;
-/// Of recent content it keeps enough to stage the largest merge, and to undo it.
+/// The store's size limit for recent content: enough to stage the largest merge, and to undo it.
 const RECENT_BYTES_MAX: u64 = 2 * super::STAGED_BYTES_MAX;
 const RECENT: Duration = Duration::from_secs(6 * 3600);
 /// The least space that a file takes.

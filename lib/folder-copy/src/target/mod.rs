@@ -160,6 +160,7 @@ impl Target {
         if entry.is_hard_link {
             return self.paths.link(&entry.link, &entry.path).map(|()| None);
         }
+
         let (parent, name) = self.paths.parent(&entry.path)?;
         let present =
             || fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).map(|stat| kind(&stat));
@@ -169,6 +170,7 @@ impl Target {
                     .into(),
             ))
         };
+
         match entry.kind() {
             FileType::RegularFile if !entry.is_patch => return open(OFlags::CREATE | OFlags::EXCL),
             FileType::RegularFile if present()? == FileType::RegularFile => {
@@ -230,7 +232,8 @@ fn set_metadata(file: BorrowedFd<'_>, entry: &Entry) -> io::Result<()> {
     Ok(fs::futimens(file, &times(entry))?)
 }
 
-/// The same for a link, a pipe or a device that was just created.
+/// Sets the owner, attributes, mode and times of a link, a pipe or a device that was just created.
+/// The order is that of `set_metadata`.
 fn set_metadata_at(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(entry.uid), Gid::from_raw(entry.gid));
     fs::chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;

@@ -148,6 +148,7 @@ fn no_stream_changes_anything_outside() {
     let outside = tempdir().unwrap();
     fs::write(outside.path().join("file"), "kept").unwrap();
     let before = describe(outside.path());
+
     let absolute = format!("{}/file", outside.path().display());
     let relative = format!("../{}/file", outside.path().file_name().unwrap().display());
     let entry = |path: &str, mode, link: &[u8]| Entry {
@@ -158,6 +159,7 @@ fn no_stream_changes_anything_outside() {
         gid: getgid().as_raw(),
         ..Entry::default()
     };
+
     for path in [&absolute, &relative, "folder-link/file", "file-link", "folder-link", ""] {
         for record in [
             Record::Entry(entry(path, 0o100777, b"")),
@@ -180,6 +182,7 @@ fn no_stream_changes_anything_outside() {
             ] {
                 record.write(&mut stream).unwrap();
             }
+
             let result = receive(&mut copy.target, &mut &*stream);
             assert_eq!(describe(outside.path()), before, "{path}: {result:?}");
         }

@@ -148,10 +148,12 @@ async fn errors_of_the_connection_end_it_with_their_code() {
             11,
         ),
     ];
+
     for (name, bytes, code) in cases {
         let answers = answers(&[greeting(), bytes, frame(PING, 0, 0, &[0; 8])]).await;
         assert_eq!(answers, [format!("go away {code}")], "{name}");
     }
+
     assert_eq!(answers(&[b"GET / HTTP/1.1\r\n".to_vec()]).await, ["go away 1"]);
     assert_eq!(answers(&[greeting()[..24].to_vec(), open(1, "/")]).await, ["go away 1"]);
 }

@@ -57,7 +57,7 @@ async fn a_repository_is_prepared_once_and_keeps_a_file_until_it_is_forgotten() 
     let wrong = Restic::new(ResticAccess { password: "wrong".into(), ..first.access });
     assert_eq!(wrong.prepare().await.unwrap_err(), ResticError::WrongPassword);
 
-    // It is larger than a pipe.
+    // The content is larger than a pipe's buffer.
     let (tags, content) = ([TAG.to_owned(), "a=1".to_owned()], Bytes::from(vec![7_u8; 1 << 20]));
     let id = restic.save_bytes("host", &tags, "file", content.clone()).await.unwrap();
     let listed = restic.snapshots().await.unwrap();
@@ -152,7 +152,7 @@ async fn of_two_dead_processes_on_this_machine_only_ours_loses_its_lock() {
         let (mut command, _files) = restic.command().unwrap();
         command.args(["backup", "--json"]).arg(&path).stdout(Stdio::piped());
         let mut child = crate::host_name::spawn(&mut command, &host_name).unwrap();
-        // It reports progress when it has its lock.
+        // restic reports progress only once it holds its lock.
         child.stdout.as_mut().unwrap().read_u8().await.unwrap();
         child.kill().await.unwrap();
         let result = restic.forget(&[]).await;

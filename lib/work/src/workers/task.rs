@@ -31,9 +31,12 @@ impl<K, W: Worker> Task<K, W> {
                     (Next::AfterBackoff, delay_min)
                 }
             };
+
             if next != Next::AfterBackoff {
                 retry = Retry::new(policy);
             }
+
+            // Wait until the next pass is due.
             match next {
                 Next::Now => yield_now().await,
                 Next::At(time) => {

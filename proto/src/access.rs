@@ -20,7 +20,7 @@ pub struct Method {
     pub client_streaming: bool,
     /// The server sends a stream.
     pub server_streaming: bool,
-    /// Who may call it.
+    /// The callers that may use the method.
     pub access: Access,
 }
 

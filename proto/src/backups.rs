@@ -71,7 +71,7 @@ impl BackupRun {
         self.drill.as_ref().map_or(0, |drill| drill.slot)
     }
 
-    /// What it does, such as `the backup of shop_data`.
+    /// Returns a title for the run, such as `the backup of shop_data`.
     pub fn title(&self) -> String {
         match self.kind() {
             Kind::Volumes => format!("the backup of {}", self.names().join(", ")),

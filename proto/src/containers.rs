@@ -29,7 +29,8 @@ impl ContainerOperation {
         }
     }
 
-    /// What a user needs in the task's stack. Deployers may also inspect.
+    /// Returns the permission that a user needs in the task's stack for this operation. Deployers
+    /// may also inspect.
     pub fn permission(self) -> Permission {
         match self {
             Self::Stats => Permission::View,

@@ -1,5 +1,5 @@
-//! What happens to managers that do not come back: labels of the cluster and of nodes. Managers and
-//! clients use the same.
+//! The cluster and node labels that control the demotion of managers that do not come back.
+//! Managers and clients share these definitions.
 
 use crate::swarmkit::{Node, NodeRole};
 

@@ -69,6 +69,9 @@ where
             ));
         };
         unsent.was_read = true;
+
+        // Take the next frame. Once the body is larger than one piece, start the task that drops it
+        // if it is not read.
         if unsent.rest.is_empty() {
             let next = ready!(Pin::new(&mut unsent.body).poll_frame(cx));
             let data = next.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
@@ -84,6 +87,8 @@ where
                 other => return Poll::Ready(other.map(|frame| frame.map_err(Into::into))),
             }
         }
+
+        // Send a large frame piece by piece.
         let piece = Bytes::copy_from_slice(&unsent.rest[..unsent.rest.len().min(PIECE_BYTES)]);
         unsent.rest.advance(piece.len());
         Poll::Ready(Some(Ok(Frame::data(piece))))

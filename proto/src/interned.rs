@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn what_another_wrote_is_written_again_as_it_was() {
-        // The same fields in another order.
+        // Another encoder may write the same fields in another order.
         let (runtime, force) =
             (spec("a").encode_to_vec(), TaskSpec { force_update: 3, ..Default::default() });
         let foreign = [force.encode_to_vec(), runtime].concat();

@@ -1,5 +1,5 @@
-//! What happens to the tasks of silent nodes: labels of the cluster and of services. Managers and
-//! clients use the same.
+//! The cluster and service labels that control what happens to the tasks of silent nodes. Managers
+//! and clients share these definitions.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 

@@ -32,10 +32,10 @@ pub const REBALANCE_LABEL: &str = "skep.rebalance";
 /// The value that rebalances a service when a node has come back and stayed up.
 pub const REBALANCE_ON_RETURN: &str = "on-return";
 
-/// What happens to a node that is not empty at its deadline.
+/// The action for a node that still has tasks at the deadline of its drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AtDeadline {
-    /// It is drained: all its tasks are replaced at once.
+    /// The node is drained: all its tasks are replaced at once.
     #[default]
     Drain,
     /// The node becomes active again.

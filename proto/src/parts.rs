@@ -11,7 +11,7 @@ impl TaskSpec {
         if let Runtime::Container(spec) = self.runtime.as_ref()? { Some(spec) } else { None }
     }
 
-    /// The same, for a change.
+    /// Returns the container spec for modification, or `None` if the task runs no container.
     pub fn container_mut(&mut self) -> Option<&mut ContainerSpec> {
         if let Runtime::Container(spec) = self.runtime.as_mut()? { Some(spec) } else { None }
     }
@@ -23,7 +23,7 @@ impl ServiceSpec {
         self.task.as_ref()?.container()
     }
 
-    /// The same, for a change.
+    /// Returns the container spec of the service's tasks for modification.
     pub fn container_mut(&mut self) -> Option<&mut ContainerSpec> {
         self.task.as_mut()?.container_mut()
     }

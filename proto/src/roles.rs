@@ -4,7 +4,8 @@ use std::{fmt, str::FromStr};
 
 use crate::skep::{GetIdentityResponse, Grant, Role, SignInRequest};
 
-/// What a call needs. A role that has one also has those before it, except for `Exec`.
+/// The permission that a call needs. A role that has one also has those before it, except for
+/// `Exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// List services, tasks, networks and nodes, without environment and arguments.
@@ -138,6 +139,6 @@ impl GetIdentityResponse {
 impl SignInRequest {
     /// The error for a device code with which nobody has signed in yet.
     pub const PENDING: &str = "authorization_pending";
-    /// The same, if the client asks too often.
+    /// The error for a client that polls too often.
     pub const SLOW_DOWN: &str = "slow_down";
 }

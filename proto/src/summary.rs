@@ -1,4 +1,4 @@
-//! What a list shows of a task.
+//! Task summaries: the fields of a task that lists show.
 
 use crate::{
     skep::TaskSummary,
@@ -29,7 +29,7 @@ impl TaskSummary {
     }
 }
 
-/// What each task with this spec reserves.
+/// Returns the resources that each task with this spec reserves.
 pub fn reservations(spec: &TaskSpec) -> Option<&Resources> {
     spec.resources.as_ref()?.reservations.as_ref()
 }

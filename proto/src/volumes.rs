@@ -9,7 +9,7 @@ use crate::skep::{
 };
 
 impl LocalVolume {
-    /// What is unusual about it; empty if nothing is.
+    /// Returns a short text for an unusual state of the volume; empty if there is none.
     pub fn status(&self) -> &'static str {
         let data = self.pin.as_ref().and_then(|pin| pin.data.as_ref()).map(PinnedData::state);
         match self.state() {
@@ -43,7 +43,7 @@ impl VolumeOperation {
         self.kind() == Kind::Move || self.node_id != self.to_node_id
     }
 
-    /// What it does, such as `a move to node-2`.
+    /// Describes the operation's purpose, such as `a move to node-2`.
     pub fn purpose(&self) -> String {
         match self.kind() {
             Kind::Move => format!("a move to {}", self.to_hostname),

@@ -1,4 +1,4 @@
-//! What the generated clients and servers call.
+//! The runtime support of the generated gRPC clients and servers.
 //!
 //! tonic's code for a call is generic over the request, the response and the body, and prost's
 //! over the buffer. Used directly, both are compiled again for each method in each crate that

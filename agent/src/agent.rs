@@ -55,7 +55,7 @@ pub struct AgentState {
     pub original: Option<String>,
 }
 
-/// What all sessions of an agent share.
+/// The state and services that all sessions of an agent share.
 pub(crate) struct SessionContext {
     pub executor: Arc<dyn Executor>,
     pub identity: Arc<dyn IdentityEvents>,

@@ -94,7 +94,7 @@ impl LocalFirst {
     async fn until_one_is_known(&self) {
         let (mut local, mut remotes) = (self.local.clone(), self.remotes.watch());
         tokio::select! {
-            // It fails if there will be no local manager.
+            // This branch is disabled if there will be no local manager.
             true = local.wait_for(Option::is_some).map(|found| found.is_ok()) => {}
             _ = remotes.wait_for(|known| !known.is_empty()) => {}
         }
@@ -229,7 +229,7 @@ mod tests {
             let Connection { via, .. } = connector.connect().await.unwrap();
 
             assert!(matches!(&via, Via::Remote(remote) if remote.addr == "m5"), "{via:?}");
-            // It has no leader, as before a forced new cluster.
+            // The manager answers but has no leader, as before a forced new cluster.
             connector.observe(&via, false);
         }
     }

@@ -36,7 +36,7 @@ pub enum RememberError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parser's error.
         source: serde_json::Error,
     },
     /// The file is too large.

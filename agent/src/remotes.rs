@@ -71,6 +71,7 @@ impl Remotes {
         if named.is_empty() {
             return;
         }
+
         let mut known = self.known.lock();
         let old = std::mem::take(&mut known.weights);
         known.weights = named
@@ -80,6 +81,7 @@ impl Remotes {
                 (remote, weight)
             })
             .collect();
+
         let list: Vec<_> = known.weights.keys().cloned().collect();
         drop(known);
         self.changed.send_if_modified(|current| {

@@ -63,7 +63,7 @@ pub enum SessionError {
     Invalid {
         /// The method.
         call: &'static str,
-        /// What is invalid.
+        /// A description of the invalid part.
         what: &'static str,
     },
 }

@@ -98,6 +98,8 @@ impl Script {
         let Some(container) = spec.and_then(TaskSpec::container) else {
             return Ok(Script::default());
         };
+
+        // An explicit script, in a label or a variable, takes precedence over the image.
         if let Some(text) = container.labels.get(LABEL) {
             return Script::parse(text);
         }
@@ -105,10 +107,13 @@ impl Script {
         if let Some(text) = container.env.iter().find_map(variable) {
             return Script::parse(&text);
         }
+
         let crashes = container.image.contains(CRASHING_DIGEST).then_some("crash");
         let Some(kind) = crashes.or(container.image.strip_prefix(IMAGE_PREFIX)) else {
             return Ok(Script::default());
         };
+
+        // The command and arguments may hold a script too. Otherwise the image's tag selects one.
         let words = [&container.command, &container.args].map(|words| words.join(",")).join(",");
         if words.contains('=') {
             return Script::parse(&words);

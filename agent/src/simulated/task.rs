@@ -62,7 +62,7 @@ pub(super) struct SimulatedTask {
     /// Why it is rejected.
     refused: Option<String>,
     ports: Option<PortStatus>,
-    /// It had ended before this node got it, so the node has never reported it.
+    /// Whether the task had ended before this node got it, so that the node has never reported it.
     has_arrived_ended: bool,
     /// The [`fingerprint`] of the last assignment that was accepted.
     fingerprint: u64,
@@ -90,11 +90,13 @@ impl SimulatedTask {
             spec_version: task.spec_version.map_or(0, |version| version.index),
             image: container.map(|c| c.image.clone()).unwrap_or_default(),
         };
+
         let (plan, refused) = match Script::of(spec) {
             Ok(script) => (script.plan(seed, id), None),
             Err(error) => (Script::default(), Some(error.to_string())),
         };
         let state = task.status.as_ref().map_or(TaskState::New, TaskStatus::state);
+
         SimulatedTask {
             info: Arc::new(info),
             lifecycle: Lifecycle::new(state, task.desired_state()),
@@ -170,6 +172,7 @@ impl SimulatedTask {
                 }
                 Step::Work(work) => work,
             };
+
             if work != Work::Stop
                 && let Some(refused) = self.refused.take()
             {
@@ -177,6 +180,7 @@ impl SimulatedTask {
                 ended = Some((0, refused));
                 continue;
             }
+
             let due = self.due(work, now);
             if due.is_none_or(|due| due > now) {
                 break due;
@@ -184,6 +188,7 @@ impl SimulatedTask {
             self.doing = None;
             ended = self.finish(work, held, now, wall);
         };
+
         let state = self.lifecycle.state();
         let status = (state != before).then(|| self.status(wall, ended));
         Advanced { status, due }

@@ -122,6 +122,8 @@ impl Log {
             let node = self.node.upgrade()?;
             let log = node.log_of(self.task)?;
             let now = Instant::now();
+
+            // The task has not started, so it has no output yet.
             let Some(ran) = log.ran else {
                 if log.ended || !self.request.follow {
                     return None;
@@ -130,6 +132,8 @@ impl Log {
                 tokio::time::sleep(LOOK_INTERVAL).await;
                 continue;
             };
+
+            // Return the next line if its time has come.
             let last = ran.until.unwrap_or(now).duration_since(ran.since);
             let there = lines_within(last, log.interval);
             let number = *self.next.get_or_insert_with(|| first(&self.request, &log, there));
@@ -140,6 +144,7 @@ impl Log {
                 }
                 continue;
             }
+
             if !self.request.follow || ran.until.is_some() {
                 return None;
             }

@@ -136,6 +136,7 @@ async fn tasks_do_what_their_scripts_say_when_they_say_it() {
         task("early", "", Assigned, Ready),
     ]);
     after(Duration::from_secs(10)).await;
+
     let expected = [
         "0.0 plain Running",
         "0.0 slow Preparing",
@@ -153,10 +154,12 @@ async fn tasks_do_what_their_scripts_say_when_they_say_it() {
         "5.0 crash Failed",
     ];
     assert_eq!(bench.events(), expected);
+
     bench.update(task("early", "", Ready, Running));
     bench.update(task("plain", "", Running, Shutdown));
     bench.update(task("slow", "", Running, Remove));
     assert_eq!(bench.events(), ["10.0 early Running", "10.0 plain Shutdown", "10.0 slow Shutdown"]);
+
     assert_eq!(bench.events.rules.broken(), [""; 0]);
     let stopped: Vec<_> =
         bench.events.rules.take_stops().into_iter().map(|s| s.task.to_string()).collect();

@@ -36,7 +36,7 @@ pub const PERIOD: Duration = Duration::from_secs(5);
 /// Where a stream's messages go.
 pub type Out<T> = mpsc::Sender<Result<T, Status>>;
 
-/// What the agent did.
+/// A call that the agent made to the fake dispatcher.
 #[derive(Debug)]
 pub enum Did {
     Register(Box<SessionRequest>, Out<SessionMessage>),

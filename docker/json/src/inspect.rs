@@ -1,5 +1,5 @@
-//! What `skep … inspect` prints: the objects as Docker's API has them, with what operators want to
-//! know beyond it, and with zeroes and empty lists where scripts count on them.
+//! The output of `skep … inspect`: the objects in the format of Docker's API, with additional
+//! fields for operators, and with zeroes and empty lists where scripts rely on them.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -130,6 +130,7 @@ fn add_to_task_spec(
         None => CONTAINER,
     };
     shown["Runtime"] = json!(runtime);
+
     if let Some(limits) = task.resources.as_ref().and_then(|resources| resources.limits.as_ref()) {
         let generic: Vec<_> = limits.generic.iter().map(GenericResource::from).collect();
         add(&mut shown["Resources"]["Limits"], "GenericResources", generic);
@@ -267,6 +268,7 @@ mod tests {
             }),
             ..Default::default()
         });
+
         let of_container = &shown["ContainerSpec"];
         for (value, expected) in [
             (

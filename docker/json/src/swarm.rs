@@ -220,6 +220,7 @@ impl<'a> From<&'a swarmkit::ClusterSpec> for SwarmSpec<'a> {
         let heartbeat = spec.dispatcher.and_then(|dispatcher| dispatcher.heartbeat_period);
         let log_driver =
             spec.task_defaults.as_ref().and_then(|defaults| defaults.log_driver.as_ref());
+
         SwarmSpec {
             name,
             labels: Some(labels),

@@ -113,6 +113,7 @@ impl<'a> Task<'a> {
             target: (&attachment.target).into(),
         };
         let resources = &task.assigned_generic_resources;
+
         Task {
             id: (&task.id).into(),
             meta: task.meta.into(),

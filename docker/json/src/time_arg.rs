@@ -134,6 +134,7 @@ mod tests {
             let expected = TimeArg::At(Timestamp { seconds, nanos });
             assert_eq!(parse_in(text, &local), Ok(expected), "{text}");
         }
+
         for text in [
             "",
             "yesterday",

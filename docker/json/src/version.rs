@@ -194,6 +194,7 @@ mod tests {
             "Mode": { "GlobalJob": {} },
         })
         .to_string();
+
         let shown = |minor| {
             let mut spec: ServiceSpec = crate::json::read(sent.as_bytes()).unwrap();
             spec.for_version(minor);
@@ -214,6 +215,7 @@ mod tests {
             .filter(|path| present(path))
             .count()
         };
+
         for (minor, fields) in [(52, 8), (51, 7), (45, 6), (43, 5), (40, 2), (39, 0)] {
             assert_eq!(shown(minor), fields, "1.{minor}");
         }

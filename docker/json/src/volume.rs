@@ -177,6 +177,7 @@ impl<'a> From<&'a swarmkit::Volume> for Volume<'a> {
             accessible_topology: topologies(&info.accessible_topology),
         });
         let spec = spec.map(ClusterVolumeSpec::from).unwrap_or_default();
+
         Volume {
             cluster_volume: ClusterVolume {
                 id: &volume.id,
@@ -255,6 +256,7 @@ impl TryFrom<VolumeCreate<'_>> for swarmkit::VolumeSpec {
             key: secret.key.into(),
             secret: secret.secret.into(),
         };
+
         Ok(swarmkit::VolumeSpec {
             availability: spec.availability()?.unwrap_or_default().into(),
             annotations: Some(annotations(asked.name, asked.labels)),

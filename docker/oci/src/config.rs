@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 256;
 #[error("{0}")]
 pub struct InvalidImage(pub String);
 
-/// What a swarm needs to know of a configuration.
+/// The parts of an image configuration that a swarm needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The digests of the uncompressed layers, the lowest first.

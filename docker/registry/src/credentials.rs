@@ -114,6 +114,9 @@ pub fn token_request(
     if !scope.is_empty() {
         query = format!("{query}&scope={}", encoded(scope));
     }
+
+    // An identity token is an OAuth 2 refresh token, which is posted as a form. A password is sent
+    // with basic authentication.
     match credentials {
         Some(own) if !own.identitytoken.is_empty() => {
             let form = format!(

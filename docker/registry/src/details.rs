@@ -1,4 +1,4 @@
-//! What tells two digests of a tag apart.
+//! The image details that distinguish two digests of a tag.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub struct ImageDetails {
 pub struct PlatformImage {
     /// Such as `linux/amd64`; `None` if it is offered to all nodes.
     pub platform: Option<String>,
-    /// That of its manifest.
+    /// The digest of the image's manifest.
     pub digest: String,
 }
 

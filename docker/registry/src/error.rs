@@ -34,7 +34,7 @@ pub enum RegistryError {
     Invalid {
         /// The host that responded.
         host: String,
-        /// What is wrong with the response.
+        /// The reason why the response is invalid.
         why: String,
     },
 }

@@ -67,7 +67,7 @@ struct Mirror {
 struct Endpoints {
     mirrors: Vec<Mirror>,
     url: Url,
-    /// The same without TLS.
+    /// The registry's URL without TLS.
     plain_url: Url,
     client: Client,
 }
@@ -171,7 +171,8 @@ impl Registry {
         credentials: Option<&Credentials>,
     ) -> Result<ImageConfig, RegistryError> {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
-        // It takes three documents, and the last one usually comes from another host.
+        // Three times the timeout, because this fetches three documents, and the last one usually
+        // comes from another host.
         self.look_up(self.timeout * 3, credentials, |repository| repository.config(image)).await
     }
 
@@ -206,6 +207,8 @@ impl Registry {
         let settings = Arc::new(
             settings.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?,
         );
+
+        // Only Docker Hub has mirrors.
         let (host, mirror_urls) = match self.name.as_str() {
             DOCKER_HUB => (DOCKER_HUB_HOST, settings.mirrors()),
             host => (host, Vec::new()),
@@ -216,6 +219,7 @@ impl Registry {
             let client = Client::new(&settings, name, &url, None).await?;
             mirrors.push(Mirror { url, client });
         }
+
         if !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte)) {
             return Err(failed("it is not the name of a registry".to_owned()));
         }

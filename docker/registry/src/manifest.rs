@@ -158,7 +158,7 @@ pub fn created_at(body: &[u8]) -> Option<i64> {
     Some(OffsetDateTime::parse(&image.created, &Rfc3339).ok()?.unix_timestamp())
 }
 
-/// What the configuration of an image says about its containers.
+/// The container settings in an image's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageConfig {
     /// The paths of `VOLUME`.

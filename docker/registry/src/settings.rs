@@ -63,7 +63,7 @@ struct Proxies {
     no_proxy: String,
 }
 
-/// What TLS connections to a registry trust and present.
+/// The trusted roots and the client certificate for TLS connections to a registry.
 pub struct Certificates {
     pub roots: Vec<Certificate>,
     pub identity: Option<Identity>,

@@ -72,7 +72,8 @@ pub(super) fn routes() -> Router<Arc<Context>> {
         .route("/exec/{id}/json", get(inspect_exec))
 }
 
-/// What is not for the container of a task, or is for one of the paired engine, goes to `local`.
+/// Routes a container request to the node of its task. A request that is not for a task's
+/// container, or is for a container of the paired engine, goes to `local`.
 async fn route(
     context: State<Arc<Context>>,
     request: Request,
@@ -170,6 +171,7 @@ async fn answer(
         .unwrap_or_default();
     call.query = request.uri().query().unwrap_or_default().to_owned();
     let is_upgrade = request.headers().contains_key(UPGRADE);
+
     let mut archive = None;
     match operation {
         CreateExec | StartExec => {
@@ -180,12 +182,14 @@ async fn answer(
         PutArchive => archive = Some(request.into_body()),
         _ => {}
     }
+
     let (sender, mut receiver) =
         containers::open(&context.backend, call).await.map_err(ApiError::of_daemon)?;
     let head = tokio::select! {
         head = receiver.head() => head.map_err(ApiError::of_daemon)?,
         Err(error) = upload(&sender, archive) => return Err(error),
     };
+
     let status = u16::try_from(head.status)
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok())
@@ -199,6 +203,7 @@ async fn answer(
     response.headers_mut().extend(headers.filter_map(|(name, value)| {
         HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok())
     }));
+
     if status == StatusCode::SWITCHING_PROTOCOLS {
         if is_upgrade {
             response.headers_mut().extend(
@@ -211,6 +216,7 @@ async fn answer(
         let streams = ContainerStreams { sender, receiver };
         response.extensions_mut().insert(Hijacked::Container(Arc::new(Mutex::new(Some(streams)))));
     } else if operation == CreateExec && status.is_success() {
+        // Prefix the exec's ID with the task's, so that later requests can be routed to its node.
         let created: Value =
             serde_json::from_slice(&receiver.body().await.map_err(ApiError::of_daemon)?)
                 .unwrap_or_default();

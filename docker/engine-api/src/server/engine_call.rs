@@ -55,7 +55,7 @@ impl ReachedEngine {
     }
 }
 
-/// What the body of a request names.
+/// The fields of a request body that name its objects, its command and its privileges.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Names {
@@ -102,14 +102,18 @@ impl EngineCall {
             stack: String::new(),
             details: Vec::new(),
         };
+
         let path: Vec<&str> = uri.path().split('/').skip(1).collect();
         if let ["containers", id, rest @ ..] = &path[..]
             && (!rest.is_empty() || call.method == Method::DELETE)
         {
             call.add_container(engine, id).await;
         }
+
         let query = uri.query().unwrap_or_default();
         call.details.extend(NAMING_PARAMETERS.iter().filter_map(|name| parameter(query, name)));
+
+        // These requests name their objects in the body. Read it, and put it back for the engine.
         if matches!(
             path[..],
             [
@@ -123,6 +127,7 @@ impl EngineCall {
             call.add_names(json::read(&body).unwrap_or_default());
             *request.body_mut() = Body::from(body);
         }
+
         call.details.retain(|detail| !detail.is_empty());
         Ok(call)
     }

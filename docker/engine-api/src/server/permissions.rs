@@ -62,7 +62,7 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("GET", "/configs/{id}", View),
     ("DELETE", "/configs/{id}", Deploy),
     ("POST", "/configs/{id}/update", Deploy),
-    // It has the join tokens.
+    // The response to `GET /swarm` contains the join tokens.
     ("GET", "/swarm", Administer),
     ("POST", "/swarm/init", Administer),
     ("POST", "/swarm/join", Administer),

@@ -85,7 +85,7 @@ async fn list(
         .await
 }
 
-/// What a client wants of a list, besides the filters that the manager applies.
+/// A client's options for a service list, besides the filters that the manager applies.
 struct Listing {
     swarm: Swarm,
     version: ApiVersion,
@@ -191,13 +191,16 @@ async fn create(
     let mut swarm = context.swarm().await?;
     swarm_networks::take_ids(&mut swarm, context.engine.as_ref(), &mut asked).await?;
     let mut spec = swarmkit::ServiceSpec::try_from(asked)?;
+
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
+
     let mut warnings = warnings(of_image, &spec);
     for warning in second_writers(&context, &deploy, None, &spec).await {
         warnings.get_or_insert_default().push(warning);
     }
+
     let service =
         if spec.annotations.as_ref().is_some_and(|annotations| annotations.name.is_empty()) {
             create_with_random_name(&mut swarm, spec).await?
@@ -205,6 +208,7 @@ async fn create(
             create_with_spec(&mut swarm, spec).await?
         };
     deploy.after_write(&context).await?;
+
     let mut created = json!({ "ID": service.id });
     if let Some(warnings) = warnings {
         created["Warnings"] = json!(warnings);

@@ -26,7 +26,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 const SERVICES_MAX: usize = 1000;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What the requests of one connection have shown. Cheap to clone.
+/// Tracks the requests of one connection, to recognize a `docker stack deploy`. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct StackDeploy(Arc<Mutex<State>>);
 

@@ -35,6 +35,7 @@ async fn list(
 ) -> Result<Response, ApiError> {
     let mut swarm = context.swarm().await?;
     let filters = parameters.filters(&FILTERS)?;
+
     let mut asked = Filters {
         name_prefixes: filters.values("name"),
         id_prefixes: filters.values("id"),
@@ -53,6 +54,7 @@ async fn list(
         asked.node_ids.push(find::<swarmkit::Node>(&mut swarm, &node).await?.id);
     }
     asked.desired_states = filters.words("desired-state", TaskState::from_str_name)?;
+
     let narrowing = [&asked.name_prefixes, &asked.id_prefixes, &asked.service_ids, &asked.node_ids];
     let is_all = narrowing.iter().all(|values| values.is_empty());
     let request = ListTasksRequest { filters: Some(asked) };
@@ -60,6 +62,8 @@ async fn list(
     if let Some(pages) = context.backend.pages::<swarmkit::Task>(request.clone()).await {
         return list::paged(pages?, shapes).await;
     }
+
+    // Without paging, an unfiltered list needs a permit, which is held until the JSON is built.
     let permit = if is_all { Some(context.all_tasks.take().await?) } else { None };
     let found = swarm.list_tasks(request).await?.map(|found| found.tasks);
     list::answer(found, move |tasks| {

@@ -1,4 +1,5 @@
-//! What is inspected is whole: each field that is stored shows, and where Docker's API has it.
+//! Tests that inspected objects are complete: each stored field appears, in the same place as in
+//! Docker's API.
 
 mod refused;
 mod round_trip;

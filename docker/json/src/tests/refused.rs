@@ -1,4 +1,4 @@
-//! What is refused, in the words of the stock engine.
+//! Tests that invalid specs are refused with the stock engine's error messages.
 
 use serde_json::json;
 use skep_proto::swarmkit;
@@ -29,6 +29,7 @@ fn a_service_is_refused_in_known_words() {
     ] {
         assert_eq!(service(image(), more), expected);
     }
+
     let of_task = |more: serde_json::Value| {
         let mut template = image();
         template.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -75,6 +76,7 @@ fn a_service_is_refused_in_known_words() {
     ] {
         assert_eq!(service(template, json!({})), expected);
     }
+
     let plugin = json!({ "Runtime": "plugin", "PluginSpec": { "name": "p" } });
     let replicated = json!({ "Mode": { "Replicated": {} } });
     assert_eq!(service(plugin, replicated), "plugins must not use replicated mode");

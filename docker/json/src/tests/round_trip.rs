@@ -1,4 +1,4 @@
-//! What is shown comes back the same: any spec, as JSON and read again, is the message that it was.
+//! Round-trip tests: any spec that is converted to JSON and read again equals the original message.
 
 use std::fmt::Debug;
 

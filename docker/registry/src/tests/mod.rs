@@ -122,6 +122,7 @@ async fn the_volumes_of_an_image_come_from_its_configuration() {
             _ => WITH_VOLUMES.into_response(),
         }
     }
+
     let server = Server::start("127.0.0.1", None, image).await;
     let no_settings = tempfile::tempdir().unwrap();
     for (name, expected) in [
@@ -245,6 +246,7 @@ async fn invalid_responses_are_errors() {
         }
     });
     let registry = registry.await;
+
     let other = format!("app@sha256:{}", "0".repeat(64));
     for (image, expected) in [
         ("app:round", "too many redirects"),

@@ -103,6 +103,7 @@ async fn copy_frames(
         sender.copy_from(client.clone()).await?;
         pending::<io::Result<()>>().await
     };
+
     let output = async {
         let mut client = client.clone();
         let ended = loop {
@@ -119,11 +120,14 @@ async fn copy_frames(
         }
         client.shutdown().await
     };
+
+    // The output decides when the session ends. The end of the input alone does not end it.
     tokio::select! {
         copied = output => copied?,
         failed = input => failed?,
         () = client.closed() => return Err(io::ErrorKind::BrokenPipe.into()),
     }
+
     drop((sender, receiver));
     discard_input(client).await;
     Ok(())

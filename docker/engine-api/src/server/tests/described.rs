@@ -77,6 +77,7 @@ async fn differences(minor: u32, newest: &Description) -> BTreeSet<String> {
     let manager = Manager::default();
     let ids = fill(&manager, minor);
     let server = Server::new(manager.backend(), None);
+
     let mut found = BTreeSet::new();
     let mut check = async |method: Method, path: &str, id: &str, query: &str, body: Value| {
         if !description.has(method.as_str(), path) {
@@ -97,6 +98,7 @@ async fn differences(minor: u32, newest: &Description) -> BTreeSet<String> {
             found.extend(description.differences(newest, method.as_str(), path, status, answer));
         }
     };
+
     for (kind, path) in KINDS {
         check(Method::GET, path, "", "?status=true", Value::Null).await;
         let one = format!("{path}/{{id}}");
@@ -105,6 +107,7 @@ async fn differences(minor: u32, newest: &Description) -> BTreeSet<String> {
         }
         check(Method::GET, &one, "unknown", "", Value::Null).await;
     }
+
     let get = |path| (Method::GET, path, "", "", Value::Null);
     let post = |path, body| (Method::POST, path, "", "", body);
     let container =

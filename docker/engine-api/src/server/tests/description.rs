@@ -16,13 +16,13 @@ use super::schema::{UNKNOWN, differences, fields};
 pub const VERSIONS: RangeInclusive<u32> = 25..=41;
 const FOLDER: &str = "/usr/share/doc/docker-doc/api";
 
-/// What is missing to read the files; `None` if nothing is.
+/// Returns the reason to skip a test if Docker's API descriptions are not installed.
 pub fn missing() -> Option<String> {
     let is_there = Path::new(FOLDER).is_dir();
     (!is_there).then(|| "skipped: Docker's description of its API needs docker-doc".to_owned())
 }
 
-/// What answers of one version look like.
+/// Docker's description of one API version, with the schemas of its responses.
 pub struct Description {
     /// The whole file, which references point into.
     pub file: Value,
@@ -34,7 +34,7 @@ impl Description {
     /// Reads the file of version 1.`minor`.
     pub fn read(minor: u32) -> Description {
         let mut command = Command::new("gzip");
-        // What is not compressed is printed as it is.
+        // With `--force`, a file that is not compressed is printed unchanged.
         command.args(["--decompress", "--stdout", "--force"]);
         let path = format!("{FOLDER}/v1.{minor}.yaml");
         let packed = format!("{path}.gz");

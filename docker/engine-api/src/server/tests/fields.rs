@@ -101,7 +101,7 @@ fn filled(file: &Value, schema: &Value) -> Value {
         Some("array") => json!([filled(file, &schema["items"])]),
         Some("boolean") => json!(true),
         Some("integer" | "number") => json!(7),
-        // It is also valid as base64, and is no word of any enumeration.
+        // This text is also valid base64, and is not a value of any enum.
         Some("string") => json!("dGV4dA=="),
         _ => object,
     }
@@ -189,12 +189,14 @@ async fn no_field_is_dropped() {
     if skipped(missing()) {
         return;
     }
+
     let file = Description::read(*VERSIONS.end()).file;
     let newer = each_field(&serde_json::from_str(NEWER).unwrap());
     let mut cases = Vec::from_iter(newer.into_iter().map(|field| {
         let is_of_service = field.name.starts_with(".TaskTemplate");
         (if is_of_service { "/services/create" } else { "/networks/create" }, String::new(), field)
     }));
+
     for (path, methods) in fields(&file["paths"]).filter(|(path, _)| changes_swarm(path)) {
         for parameter in methods["post"]["parameters"].as_array().into_iter().flatten() {
             if parameter["in"] == "query" {
@@ -211,6 +213,7 @@ async fn no_field_is_dropped() {
         }
     }
     assert!(cases.len() > 350, "only {} fields were found", cases.len());
+
     let mut dropped = BTreeSet::new();
     for (path, query, field) in &cases {
         if !has_effect(path, query, &field.bodies).await {

@@ -1,4 +1,4 @@
-//! What Docker 29 added to the API.
+//! Tests of the API additions of Docker 29.
 
 use axum::{body::Body, extract::Request};
 use http::Method;

@@ -26,6 +26,7 @@ async fn the_image_of_an_old_client_gets_its_digest() {
     let router = Router::new().fallback(registry);
     tokio::spawn(async move { axum::serve(listener, router).await });
     let server = Server::new(Manager::default().backend(), None);
+
     for (minor, image, expected, warns) in [
         (29, "app", format!("app:latest@{DIGEST}"), false),
         (29, "gone:1", "gone:1".to_owned(), true),
@@ -36,6 +37,7 @@ async fn the_image_of_an_old_client_gets_its_digest() {
             "TaskTemplate": { "ContainerSpec": { "Image": format!("{addr}/{image}") } },
         })
         .to_string();
+
         let services = format!("/v1.{minor}/services");
         let (_, created) =
             ask(&server, Method::POST, &format!("{services}/create"), spec.clone()).await;
@@ -48,6 +50,7 @@ async fn the_image_of_an_old_client_gets_its_digest() {
             let warning = answer["Warnings"][0].as_str().unwrap_or_default();
             assert_eq!(warning.contains("/gone:1 has no digest"), warns, "{answer}");
         }
+
         let (_, service) = ask(&server, Method::GET, &service, "").await;
         let service: Value = serde_json::from_str(&service).unwrap();
         let image = &service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"];

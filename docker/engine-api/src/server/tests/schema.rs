@@ -72,7 +72,8 @@ impl<'a> Check<'a> {
     }
 }
 
-/// What is wrong with the value itself, without its fields and elements.
+/// Returns the ways in which a value violates its schema, without descending into its fields and
+/// elements.
 fn problems(schema: &Value, value: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     let mut types = elements(&schema["type"]).chain([&schema["type"]]).filter_map(Value::as_str);
@@ -82,11 +83,13 @@ fn problems(schema: &Value, value: &Value) -> Vec<String> {
     if schema["enum"].as_array().is_some_and(|words| !words.contains(value)) {
         problems.push(format!("{}{UNKNOWN}", value.as_str().unwrap_or_default()));
     }
+
     if let Some(object) = value.as_object() {
         let required = elements(&schema["required"]).filter_map(Value::as_str);
         let missing = required.filter(|name| !object.contains_key(*name));
         problems.extend(missing.map(|name| format!("{name:?} is a required property")));
     }
+
     let format = schema["format"].as_str().unwrap_or_default();
     if let Some(number) = value.as_f64() {
         let is_too_large = schema["maximum"].as_f64().is_some_and(|maximum| number > maximum);
@@ -94,6 +97,7 @@ fn problems(schema: &Value, value: &Value) -> Vec<String> {
             problems.push(format!("{value} is out of range"));
         }
     }
+
     if let Some(text) = value.as_str() {
         let pattern = schema["pattern"].as_str().map(|pattern| Regex::new(pattern).unwrap());
         if pattern.is_some_and(|pattern| !pattern.is_match(text)) {
@@ -143,6 +147,7 @@ fn every_kind_of_difference_is_found() {
         },
     });
     let schema = json!({ "type": "array", "items": { "$ref": "#/Port" } });
+
     for (port, expected) in [
         (json!({ "Name": "a", "Number": 9, "Mode": null, "Since": "2026-01-01T00:00:00Z" }), ""),
         (json!({}), r#"ports."Name" is a required property"#),

@@ -1,4 +1,5 @@
-//! What a client writes it reads again, in every version of the API, however carelessly it writes.
+//! Tests that a client reads back what it wrote, in every version of the API, however carelessly it
+//! writes.
 
 use std::fmt::Write as _;
 

@@ -16,7 +16,7 @@ pub struct Command {
     /// A random number, unique per entry, that identifies a proposal in logs and in the simulation.
     #[prost(fixed64, tag = "1")]
     pub request: u64,
-    /// What to do.
+    /// The operation to execute.
     #[prost(oneof = "Action", tags = "2, 3, 4, 5")]
     pub action: Option<Action>,
 }

@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(ends[1].map(|outcome| outcome.before), Ok(2));
         assert_eq!(ends[2], Err(WriteError::Refused(Refusal::Busy)));
         assert_eq!(ends[3], Err(WriteError::Unknown));
-        // It commits after all, under another leader.
+        // The last proposal commits after all, under another leader.
         let last = Committed { ticket: None, ..committed(4, entries.remove(1)) };
         machine.apply(vec![last]).unwrap();
         assert_eq!(store.get(b"a").unwrap().value, "4");

@@ -156,7 +156,7 @@ const FORMAT: u32 = 1;
 /// Why a snapshot cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotFormatError {
-    /// It cannot be decoded.
+    /// The snapshot cannot be decoded.
     #[error("invalid snapshot")]
     Unreadable(#[from] prost::DecodeError),
     /// Another format version.

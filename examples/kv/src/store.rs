@@ -27,7 +27,7 @@ const ROOM_KIB: usize = 4096;
 /// Why a write failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// It was not executed.
+    /// The write was not executed.
     #[error("the write was refused: {0}")]
     Refused(Refusal),
     /// Leadership was lost; the outcome is unknown.

@@ -64,7 +64,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -166,11 +166,13 @@ async fn submit(
     let answers = connect(&target)?.broadcast(ReceiverStream::new(envelopes)).await;
     let mut answers =
         answers.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner();
+
     let payload = bytes::Bytes::from(vec![b'x'; options.bytes]);
     let mut sent = std::collections::VecDeque::new();
     let mut acks = Vec::new();
     let mut number = 0u64;
     loop {
+        // Keep the configured number of envelopes in flight until the time is over.
         while sent.len() < options.under_way && Instant::now() < end {
             let envelope = Envelope {
                 submitter: format!("stream{stream}"),
@@ -184,6 +186,8 @@ async fn submit(
         if sent.is_empty() {
             return Ok(acks);
         }
+
+        // Acknowledgements arrive in order, so this one is for the oldest envelope.
         let ack =
             answers.message().await.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
         ack.context("the stream has ended")?;

@@ -24,8 +24,8 @@ use crate::core::{
     orderer::Orderer,
 };
 
-/// What an orderer needs from its environment: a process, or a simulation. Only
-/// [`await_ledger`](Self::await_ledger) blocks.
+/// The services that an orderer needs from its environment, which is a process or a simulation.
+/// Only [`await_ledger`](Self::await_ledger) blocks.
 pub trait OrdererContext<W>: Send + Sync + 'static {
     /// Proposes an entry, as [`skep_raft::NodeHandle::propose`].
     ///

@@ -65,6 +65,7 @@ fn settings(options: ServeOptions) -> anyhow::Result<Settings> {
         None => Security::Loopback,
     };
     let limits = options.limits().check()?;
+
     let (addr, new_chain) = match &options.peers {
         Some(peers) => {
             let listed = peers.get(&options.id);
@@ -77,6 +78,7 @@ fn settings(options: ServeOptions) -> anyhow::Result<Settings> {
         None if options.join.is_empty() => anyhow::bail!("set --peers or --join"),
         None => (options.addr.clone().context("--join needs --addr")?, None),
     };
+
     Ok(Settings {
         id: options.id,
         listen: options.listen.unwrap_or_else(|| addr.clone()),

@@ -174,7 +174,7 @@ fn decide(
                 return NextStep::GiveUp(format!("at {addr} is {}, not {name}", who.name));
             }
             Some(who) if who.member => member = member.or(Some(addr.clone())),
-            // It is returning to an existing group, so this node must not create another.
+            // That peer is returning to an existing group, so this node must not create another.
             Some(who) if !who.fresh => {
                 missing.push(format!("{name} at {addr} is not back in its group yet"))
             }
@@ -224,6 +224,7 @@ pub(crate) async fn first_start(
                 }
             }
         };
+
         said.say(&why);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

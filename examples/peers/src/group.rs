@@ -43,7 +43,7 @@ pub enum GroupError {
     /// A membership rule forbids it.
     #[error("{0}")]
     Refused(String),
-    /// It may still happen. Repeating it is safe.
+    /// The change may still take effect. Repeating it is safe.
     #[error("{0}")]
     Unavailable(String),
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 /// Why a call to the leader failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It was not executed.
+    /// The call was not executed.
     #[error("not done: {0}")]
     NotDone(String),
     /// The outcome is unknown.

@@ -1,5 +1,5 @@
-//! Who may connect: nodes with a certificate of the group's own CA, or without TLS, programs on
-//! this machine.
+//! Access control for connections. With TLS, nodes with a certificate of the group's own CA may
+//! connect; without TLS, programs on this machine.
 
 use std::{
     fs, io,

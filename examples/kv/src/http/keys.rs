@@ -156,10 +156,12 @@ pub async fn list(
     if !is_stale(raw.as_deref()) {
         member.barrier().await?;
     }
+
     let bytes = |text: &str| Bytes::from(percent_decode_str(text).collect::<Vec<u8>>());
     let prefix = bytes(&query.prefix);
     let after = query.after.as_deref().map(bytes);
     let limit = query.limit.unwrap_or(LIST_MAX).clamp(1, LIST_MAX);
+
     let state = member.store().state();
     let from = after.clone().filter(|after| *after > prefix).unwrap_or_else(|| prefix.clone());
     let found = state
@@ -172,6 +174,8 @@ pub async fn list(
         value: base64(&item.value),
         revision: item.revision,
     };
+
+    // End the page at the count or size limit, but always return at least one item.
     let (mut items, mut bytes, mut more) = (Vec::new(), 0, false);
     for (key, item) in found {
         bytes += item.value.len();

@@ -131,6 +131,7 @@ async fn a_new_member_gets_a_snapshot_if_the_log_was_compacted() {
         let answer = put(&cluster.http(2), &format!("large/{n}"), value(n)).await.unwrap();
         assert!(answer.status.is_success(), "{}", answer.text());
     }
+
     let snapshot = async |cluster: &Cluster, id: u16| match cluster.status(id).await? {
         status if status["snapshot_index"].as_u64() > Some(0) => Ok(()),
         status => Err(status.to_string()),
@@ -140,10 +141,13 @@ async fn a_new_member_gets_a_snapshot_if_the_log_was_compacted() {
         snapshot(&cluster, leader).await
     })
     .await;
+
     let body = format!("{{\"id\":\"4\",\"addr\":\"{}\"}}", cluster.dialled(4));
     request(&cluster.http(1), Method::POST, "/members", body).await.unwrap();
     cluster.start_joining(4, 1);
     cluster.healthy(4).await;
+
+    // The new member must have the data both after its join and after a restart.
     for life in 0..2 {
         for n in [0, 7, 15] {
             let answer = get(&cluster.http(4), &format!("large/{n}")).await.unwrap();

@@ -139,10 +139,10 @@ pub struct LedgerBlock {
 /// Why a block does not continue a chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainError {
-    /// It cannot be decoded.
+    /// The block cannot be decoded.
     #[error("invalid block: {0}")]
     Malformed(&'static str),
-    /// It has the wrong number.
+    /// The block has the wrong number.
     #[error("the block has number {found}; expected {expected}")]
     Number {
         /// The next number.
@@ -150,7 +150,7 @@ pub enum ChainError {
         /// The number.
         found: u64,
     },
-    /// It is linked to another block.
+    /// The block's previous hash is not that of the last block.
     #[error("block {number} is linked to {found}, but the block before it has the hash {expected}")]
     Link {
         /// The number.
@@ -320,6 +320,7 @@ mod tests {
         let second = block(1, first.header.hash(), &["b"]);
         let (first, second) = (first.header, second.header);
         let other = Header { data: Hash::of(b"x"), ..first };
+
         let cases = [
             ("the first block starts a chain", None, first, Ok(())),
             ("the second follows the first", Some(first), second, Ok(())),
@@ -352,6 +353,7 @@ mod tests {
                 }),
             ),
         ];
+
         for (what, tip, header, expected) in cases {
             assert_eq!(check_link(tip.as_ref(), &header), expected, "{what}");
         }

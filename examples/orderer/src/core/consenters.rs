@@ -76,7 +76,7 @@ pub enum ChangeError {
     /// There is no such orderer.
     #[error("orderer {0} is not a member")]
     Unknown(String),
-    /// It is the last orderer.
+    /// The orderer to remove is the last one.
     #[error("orderer {0} is the last one and cannot be removed")]
     Last(String),
 }
@@ -177,6 +177,9 @@ impl Configuration {
                 }
             }
         }
+
+        // While raft's membership has not caught up with the configuration, allow only changes that
+        // reduce the difference.
         let (before, after) = (self.steps(members).len(), next.steps(members).len());
         if before > 0 && after >= before {
             return Err(ChangeError::InProgress);

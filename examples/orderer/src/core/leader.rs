@@ -33,7 +33,7 @@ pub enum Outcome {
         /// Whether it was submitted before.
         duplicate: bool,
     },
-    /// It is not in the chain, and will not be.
+    /// The envelope is not in the chain, and will not be.
     NotOrdered,
     /// Leadership was lost: it may be in the chain, or still get there.
     Unknown,
@@ -48,7 +48,7 @@ pub enum Refused {
     /// Retry later: too many blocks are in flight, or the orderers are being changed.
     #[error("too many blocks are in flight, or the orderers are being changed")]
     Wait,
-    /// It exceeds the absolute size.
+    /// The envelope exceeds the absolute size limit.
     #[error("the envelope has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLarge {
         /// The size.
@@ -232,11 +232,15 @@ impl<W> Leader<W> {
         let Some(configuration) = state.configuration() else {
             return Err((submission, waiter, Refused::Wait));
         };
+
         let limits = &configuration.limits;
         let (bytes, bytes_max) = (submission.bytes.len(), limits.absolute_bytes);
         if bytes > bytes_max {
             return Err((submission, waiter, Refused::TooLarge { bytes, bytes_max }));
         }
+
+        // A repeated submission shares the outcome of the first one, whether that is still
+        // uncommitted or already in a block.
         if let Some((place, fingerprint)) = self.uncommitted.get(&submission.key).copied() {
             if fingerprint != submission.fingerprint() {
                 return Err((submission, waiter, Refused::NameUsed));
@@ -252,6 +256,7 @@ impl<W> Leader<W> {
             Lookup::Other(_) => return Err((submission, waiter, Refused::NameUsed)),
             Lookup::No => {}
         }
+
         if self.held || self.changing() || !self.has_room(limits) {
             return Err((submission, waiter, Refused::Wait));
         }

@@ -94,12 +94,12 @@ pub enum FetchError {
     },
 }
 
-/// What to do with a committed block.
+/// The way to handle a committed block, given the end of the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockAction {
     /// The ledger has it already.
     Skip,
-    /// It follows the ledger's last block.
+    /// The block directly follows the ledger's last block.
     Append,
     /// Other blocks are missing before it.
     Later,

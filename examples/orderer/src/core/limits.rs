@@ -126,6 +126,7 @@ mod tests {
         let good = Limits::default();
         assert_eq!(good.check(), Ok(good));
         assert_eq!(Limits::from_wire(&good.to_wire()), Ok(good));
+
         for (limits, expected) in [
             (
                 Limits { messages_max: 0, ..good },

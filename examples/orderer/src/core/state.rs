@@ -231,6 +231,7 @@ mod tests {
         let item = submission("1").bytes;
         let mut lying = ledger_block(1, hash, Kind::Envelopes, std::slice::from_ref(&item));
         lying.block.data.push(item.clone());
+
         for (what, block) in [
             ("one that is ahead", ledger_block(2, hash, Kind::Envelopes, &[])),
             (

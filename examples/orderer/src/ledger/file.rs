@@ -15,7 +15,7 @@ use crate::core::chain::{ChainError, Header, LedgerBlock, Tip, check_link};
 /// Ledger errors. After a failed write, nothing more is written.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// It cannot be used.
+    /// The ledger file cannot be used.
     #[error(
         "the ledger cannot be used: {0}; move the file away, and the orderer fetches it from the others"
     )]

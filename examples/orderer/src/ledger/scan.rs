@@ -35,7 +35,7 @@ pub enum ScanError {
     /// The disk failed.
     #[error("it cannot be read")]
     Io(#[from] io::Error),
-    /// It has another format.
+    /// The file does not have the format of a ledger.
     #[error("not a ledger")]
     NoLedger,
     /// A synced record is damaged.

@@ -201,6 +201,8 @@ impl Clients {
 /// Checks and orders a change on the leader. Returns the block number. The change may still happen
 /// if the future is dropped.
 pub async fn order_change(services: &Services, change: &Change) -> Result<u64, Status> {
+    // Check the change first: a new orderer must identify itself, and a removal must keep the
+    // quorum.
     match change {
         Change::Add(consenter) => {
             let known = |core: &Core<Waiter>| {
@@ -222,12 +224,14 @@ pub async fn order_change(services: &Services, change: &Change) -> Result<u64, S
             }
         }
     }
+
     let (waiter, outcome) = oneshot::channel();
     match services.submissions.shared.update(|core| core.change(change, waiter)) {
         Err(_) => return Err(no_leader()),
         Ok(Err(error)) => return Err(refused(&error)),
         Ok(Ok(())) => {}
     }
+
     match outcome.await {
         Ok(Outcome::Ordered { block, .. }) => Ok(block),
         Ok(Outcome::NotOrdered) => Err(no_leader()),

@@ -1,5 +1,5 @@
-//! What the orderer's node provides to the state machine: access to raft, and notifications for its
-//! tasks.
+//! The services that the orderer's node provides to the state machine: access to raft, and
+//! notifications for its tasks.
 
 use std::time::{Duration, Instant};
 

@@ -54,6 +54,7 @@ pub async fn run(
             }
             Err(error) => return error.into(),
         };
+
         match work {
             Work::Write(blocks) => {
                 let writing = tokio::task::spawn_blocking(move || {

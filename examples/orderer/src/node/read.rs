@@ -11,7 +11,7 @@ use crate::ledger::{LedgerError, Reader};
 
 /// Maximum blocks per read. They wait in memory for a slow client, and may have 1.5 MiB each.
 pub const BLOCKS_MAX: u64 = 8;
-/// The same for headers, which are small.
+/// Maximum headers per read. Higher than for blocks, because headers are small.
 pub const HEADERS_MAX: u64 = 1024;
 
 /// Blocks or headers.

@@ -88,7 +88,7 @@ pub struct Settings {
 /// Why an orderer stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Stopped {
-    /// It was removed from the chain.
+    /// The orderer was removed from the chain.
     #[error(
         "orderer {id} was removed from the chain; its ledger in {dir} is kept. With an empty folder it can be added again"
     )]
@@ -98,10 +98,10 @@ pub enum Stopped {
         /// The folder.
         dir: String,
     },
-    /// It cannot listen on an address.
+    /// The orderer cannot listen on an address.
     #[error("cannot listen for {what} on {addr}")]
     Listen {
-        /// Who uses the address.
+        /// The kind of callers that the address is for.
         what: &'static str,
         /// The address.
         addr: String,
@@ -116,7 +116,7 @@ pub enum Stopped {
         /// The cause.
         source: LedgerError,
     },
-    /// It could not enter its group.
+    /// The orderer could not enter its raft group.
     #[error(transparent)]
     Enter(#[from] EnterError),
     /// The ledger failed.
@@ -282,6 +282,7 @@ async fn enter(
         bootstrap,
         security: settings.security.clone(),
     };
+
     let config = Config {
         snapshot_entries: SNAPSHOT_ENTRIES,
         snapshot_bytes: settings.snapshot_bytes,
@@ -289,6 +290,7 @@ async fn enter(
         log_bytes_max: settings.snapshot_bytes.saturating_mul(4),
         ..Config::new(Timing::fast(), rand::random())
     };
+
     let service = PeerServer::new(Members { services: services.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let machine = Machine(shared.clone());

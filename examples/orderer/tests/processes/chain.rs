@@ -29,6 +29,7 @@ pub async fn read(addr: &str, height: u64, limits: &Limits) -> Chain {
     let mut chain = Chain { hashes: Vec::new(), envelopes: BTreeMap::new() };
     let mut last: Option<Header> = None;
     let mut newest: BTreeMap<String, u64> = BTreeMap::new();
+
     while let Some(block) = blocks.message().await.expect("it delivers") {
         let block = Block::from_wire(block).expect("a block");
         check_link(last.as_ref(), &block.header).expect("linked to the block before");
@@ -38,10 +39,13 @@ pub async fn read(addr: &str, height: u64, limits: &Limits) -> Chain {
         if block.kind == Kind::Configuration {
             continue;
         }
+
         let (count, bytes) = (block.data.len(), block.data_bytes());
         assert!(count > 0 && count <= limits.messages_max, "{count} envelopes");
         assert!(bytes <= limits.absolute_bytes, "{bytes} bytes");
         assert!(bytes <= limits.preferred_bytes || count == 1, "{count} of {bytes} bytes");
+
+        // Each envelope must appear once, and in its submitter's order.
         for item in &block.data {
             let envelope = Envelope::decode(item.clone()).expect("an envelope");
             let number = envelope.id.parse().expect("a number");
@@ -52,6 +56,7 @@ pub async fn read(addr: &str, height: u64, limits: &Limits) -> Chain {
             assert!(before < Some(number), "{number} after {before:?} of {}", envelope.submitter);
         }
     }
+
     assert_eq!(chain.hashes.len() as u64, height);
     chain
 }

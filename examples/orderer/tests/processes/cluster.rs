@@ -201,7 +201,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.running.values_mut() {
-            // It may have exited already.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -109,6 +109,7 @@ impl Submitter {
         let opening = client.broadcast(ReceiverStream::new(envelopes));
         let Ok(Ok(answers)) = tokio::time::timeout(TIMEOUT, opening).await else { return };
         let mut answers = answers.into_inner();
+
         let mut sent = VecDeque::new();
         let mut number = *next;
         loop {
@@ -120,6 +121,7 @@ impl Submitter {
                 number += 1;
                 *begun = (*begun).max(number);
             }
+
             let Some(first) = sent.front().copied() else { return };
             match tokio::time::timeout(TIMEOUT, answers.message()).await {
                 Ok(Ok(Some(ack))) if ack.id == first.to_string() => {

@@ -170,6 +170,7 @@ impl Program for Chain {
             self.listen(machine);
             self.check_ledger(place, machine);
         }
+
         if self.calm_from.is_some() && self.content() {
             return;
         }

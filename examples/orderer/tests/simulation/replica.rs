@@ -116,6 +116,7 @@ impl Replica {
         let work = self.update(Orderer::work).expect("the ledger is of this chain");
         let ledgers = self.ledgers.lock().clone();
         let peer = |through| ledgers.values().find(|ledger| ledger.height() > through);
+
         match work {
             None => false,
             Some(Work::Write(blocks)) => {

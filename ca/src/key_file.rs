@@ -63,7 +63,7 @@ pub enum KeyFileError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is damaged.
+        /// A description of the damage.
         what: &'static str,
     },
     /// The key is invalid.

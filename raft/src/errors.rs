@@ -85,7 +85,7 @@ pub enum StepError {
     Malformed {
         /// The sender.
         from: RaftId,
-        /// What is wrong with it.
+        /// The rule that the message breaks.
         what: &'static str,
     },
     /// The message queue is full. Raft tolerates lost messages.

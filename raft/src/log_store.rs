@@ -192,7 +192,7 @@ pub enum StorageError {
     Damaged {
         /// The damaged object: a file, an entry index, or a snapshot index.
         what: String,
-        /// What is wrong, and what to do.
+        /// A description of the damage, with advice for the operator.
         detail: String,
     },
     /// A record was encrypted with a key that is not in the keyring.

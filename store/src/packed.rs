@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn unpacking_arbitrary_bytes_does_not_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn unpack_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Some(first) = bytes.first_mut() {
                 *first = MARK;
             }

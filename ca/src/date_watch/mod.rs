@@ -85,7 +85,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    /// A clock that is a day ahead from minute 15 to minute 16.
+    /// Returns a clock that is a day ahead from minute 15 to minute 16.
     fn clock() -> Clock {
         let start = Instant::now();
         Clock::from_fn(move || {

@@ -65,7 +65,8 @@ const APPENDS_IN_FLIGHT_MAX: usize = 256;
 /// heartbeats.
 const APPLY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// A member of a raft group. See the module.
+/// A member of a raft group, as a state machine without I/O. The module's documentation describes
+/// how to drive it.
 pub struct Core {
     own: RaftId,
     config: Config,

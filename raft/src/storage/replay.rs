@@ -219,7 +219,8 @@ impl Reader<'_> {
                 let sealed = self.sealed(at, &header)?;
                 let opened = frame::open(self.sealer, FramePosition::After(file), &header, sealed);
                 tried += 1;
-                // It may be a valid batch under a key that is not in the keyring.
+                // A frame under a key that is not in the keyring counts too, because it may be a
+                // valid batch.
                 if opened != Err(FrameError::Seal) || tried == SEARCH_OPENED_MAX {
                     return Ok(Some(header.number));
                 }

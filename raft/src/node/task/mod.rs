@@ -105,7 +105,7 @@ pub struct NodeState {
 }
 
 impl NodeState {
-    /// The initial state, with the keys in use and the disk usage of the log store.
+    /// Creates the initial state, with the keys in use and the disk usage of the log store.
     pub fn new(keys_in_use: BTreeSet<KeyId>, sizes: Sizes) -> Self {
         NodeState { keys_in_use: Arc::new(keys_in_use), sizes, ..NodeState::default() }
     }

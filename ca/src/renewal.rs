@@ -191,7 +191,12 @@ pub fn adopt_root(
         return Ok(false);
     }
     let root = RootCa::from_pem(pem.clone(), security.clock().now())?;
-    security.replace_root(root.clone())?;
+    root.verify(security.credentials().chain(), security.clock().now())
+        .map_err(SecurityError::from)?;
+
+    // The root is stored before it is used. Otherwise, after a failed write, the node would renew
+    // its certificate under a root that it no longer has at its next start.
     folder.write_root(&root)?;
+    security.replace_root(root)?;
     Ok(true)
 }

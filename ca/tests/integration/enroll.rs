@@ -218,6 +218,14 @@ async fn a_node_follows_a_root_rotation() {
     swapped(&mut changes).await;
     let info = node.security.tls_info();
     assert_eq!(info.cert_issuer_public_key, new.certificates()[0].public_key);
+
+    // A root that cannot be stored is not used, so a later attempt still writes it.
+    std::fs::remove_file(node.folder.root()).unwrap();
+    std::fs::create_dir(node.folder.root()).unwrap();
+    assert!(adopt_root(&node.security, &node.folder, new.pem()).is_err());
+    assert_eq!(node.security.root().digest(), old.digest());
+    std::fs::remove_dir(node.folder.root()).unwrap();
+
     assert!(adopt_root(&node.security, &node.folder, new.pem()).unwrap());
     let written = node.folder.read_root(cluster.clock.now()).unwrap().unwrap();
     assert_eq!(written.digest(), new.digest());

@@ -147,7 +147,7 @@ fn gauge(registry: &mut Registry, name: &str, help: &str, value: u64) {
 fn register(registry: &mut Registry, daemon: &Daemon) {
     let state = daemon.state();
     let states = Family::<ByState, Gauge>::default();
-    for name in ["inactive", "pending", "active", "locked", "error"] {
+    for name in ["inactive", "pending", "active", "clone", "locked", "error"] {
         let labels = ByState { state: name.to_owned() };
         states.get_or_create(&labels).set(i64::from(name == state.name()));
     }

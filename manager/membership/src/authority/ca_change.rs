@@ -33,10 +33,10 @@ impl CaChange for Roots {
     async fn change(
         &self,
         cluster: &Cluster,
-        certificate_request: &CaConfig,
+        config: &CaConfig,
     ) -> Result<swarmkit::RootCa, CaChangeError> {
         let current = cluster.root_ca.clone().unwrap_or_default();
-        let plan = decide(&current, certificate_request, self.clock.now())
+        let plan = decide(&current, config, self.clock.now())
             .map_err(|refusal| CaChangeError::Invalid(with_source(&refusal)))?;
         if matches!(plan.step, RotationStep::Generate | RotationStep::Rotate { .. }) {
             self.check_all_trust(&current)?;
@@ -58,7 +58,7 @@ impl CaChange for Roots {
             }
         };
         let cross_signed = self.cross_sign(&current, &certificate, &key, &plan.must_reach).await?;
-        Ok(begin(&current, certificate, key, cross_signed, certificate_request.force_rotate))
+        Ok(begin(&current, certificate, key, cross_signed, config.force_rotate))
     }
 }
 

@@ -47,13 +47,13 @@ impl Signers {
         let config = config.unwrap_or_default();
         let root = RootCa::from_cluster(&stored, clock.now())?;
         let rotation = stored.root_rotation.as_ref();
-        let certificate_request = rotation.map_or(&stored.ca_cert, |rotation| &rotation.ca_cert);
-        let urls = urls_for(&config, certificate_request, &stored.ca_cert)?;
+        let wanted_root = rotation.map_or(&stored.ca_cert, |rotation| &rotation.ca_cert);
+        let urls = urls_for(&config, wanted_root, &stored.ca_cert)?;
         let external = if urls.is_empty() {
             None
         } else {
             // An external CA's TLS certificate may be issued under the old root or the new one.
-            let both = [&stored.ca_cert[..], b"\n", certificate_request].concat();
+            let both = [&stored.ca_cert[..], b"\n", wanted_root].concat();
             let both = RootCa::from_pem(both.into(), clock.now())?;
             Some(ExternalCas::new(urls, &both, security))
         };
@@ -130,22 +130,22 @@ impl Signers {
     }
 }
 
-/// Returns the URLs of the external CAs that sign for the root in `certificate_request`. A CA that
+/// Returns the URLs of the external CAs that sign for the root in `wanted_root`. A CA that
 /// names no root signs for the current one.
 fn urls_for(
     config: &CaConfig,
-    certificate_request: &[u8],
+    wanted_root: &[u8],
     current: &[u8],
 ) -> Result<Vec<String>, RootError> {
-    let certificate_request = Certificate::from_pem(certificate_request)?;
+    let wanted_root = Certificate::from_pem(wanted_root)?;
     let current = Certificate::from_pem(current)?;
     let signs_for_wanted = |ca_cert: &[u8]| {
         if ca_cert.is_empty() {
-            current == certificate_request
+            current == wanted_root
         } else {
             // An unreadable certificate was already refused when the settings were changed.
             Certificate::from_pem(ca_cert)
-                .is_ok_and(|certificates| certificates == certificate_request)
+                .is_ok_and(|certificates| certificates == wanted_root)
         }
     };
     let matching = config.external_cas.iter().filter(|ca| signs_for_wanted(&ca.ca_cert));

@@ -15,7 +15,7 @@ use skep_ctl_operations::repository::{
 use skep_docker_json::time::timestamp;
 use skep_proto::skep::{
     BackupRun, BackupStatus, LocalData, RepositorySummary,
-    backup_run::Kind,
+    backup_run::{Kind, Phase},
     backup_status::Verdict,
     local_data::{self, Coverage},
 };
@@ -87,13 +87,21 @@ impl Inspect {
     }
 }
 
-/// The repository, and the runs that have not ended.
+/// Returns the repository, and the runs that still matter: those that have not ended, and failed
+/// restores that nobody has repeated. A restore has no status of its own, and outlasts its client.
 async fn read(connection: &Connection) -> Result<(RepositorySummary, Vec<BackupRun>), Failure> {
     let mut repository = summary_with_data(connection).await?;
     repository.statuses.sort_by_key(|status| (status.kind, status.volume.clone(), status.slot));
-    let mut running = runs::list(connection).await?;
-    running.retain(|run| !run.has_ended());
-    Ok((repository, running))
+
+    let all = runs::list(connection).await?;
+    let restores = || all.iter().filter(|run| run.kind() == Kind::Restore);
+    let is_failed_restore = |run: &BackupRun| {
+        let repeats_it =
+            |other: &BackupRun| other.number > run.number && other.names() == run.names();
+        run.kind() == Kind::Restore && run.phase() == Phase::Failed && !restores().any(repeats_it)
+    };
+    let shown = all.iter().filter(|run| !run.has_ended() || is_failed_restore(run));
+    Ok((repository, shown.cloned().collect()))
 }
 
 fn row(status: &BackupStatus, running: &[BackupRun]) -> Value {

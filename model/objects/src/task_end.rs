@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use skep_ca::date_watch::TOLERANCE_SECONDS;
 use skep_proto::{
     prost_types::Timestamp,
-    swarmkit::{Task, TaskState, restart_policy::RestartCondition, task_status::RuntimeStatus},
+    swarmkit::{
+        Task, TaskSpec, TaskState, restart_policy::RestartCondition, task_status::RuntimeStatus,
+    },
 };
 
 use crate::{
@@ -28,6 +30,9 @@ const REGULAR_RUN_MIN: Duration = Duration::from_secs(10);
 /// A stored time that is this far ahead was written under a wrong date. The clocks of managers
 /// differ by much less.
 pub const WRONG_DATE_MIN: Duration = Duration::from_secs(TOLERANCE_SECONDS.unsigned_abs());
+/// A task that has run for this long may be a server. It is just below the time after which a
+/// deployment calls a running task converged.
+const SERVER_RUN_TIME_MIN: Duration = Duration::from_secs(4);
 
 /// Labels `new`, which is `old` with its next status, if the task has ended with that.
 pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
@@ -96,11 +101,30 @@ pub fn is_of_compose_service(task: &Task) -> bool {
     !is_of_job(task) && label.is_some_and(|text| labels::boolean(text).is_ok_and(|is_on| is_on))
 }
 
-/// Whether the task has exited with code 0. A server also does that when its engine stops, which
-/// does not count for a service of `skep up`: there, one policy covers servers and one-shots.
+/// Returns whether the task has done its work and exited with code 0.
+///
+/// A server also exits with code 0 when its engine shuts down, or stops it as unhealthy. Neither
+/// counts for a service of `skep up`, where one restart policy covers servers and one-shots.
 pub fn has_completed(task: &Task) -> bool {
+    let may_be_stopped_by_engine = || was_interrupted(task) || was_healthy(task);
     state(task) == TaskState::Complete as i32
-        && !(was_interrupted(task) && is_of_compose_service(task))
+        && !(is_of_compose_service(task) && may_be_stopped_by_engine())
+}
+
+/// Returns whether an ended task that may be restarted had passed its health check. Such a task
+/// counts as running only from then on, so a one-shot with a server's check has no run time.
+fn was_healthy(task: &Task) -> bool {
+    task.spec.as_deref().is_some_and(|spec| has_health_check(spec) && !runs_once(spec))
+        && run_time(task, status_time(task)) >= SERVER_RUN_TIME_MIN
+}
+
+fn has_health_check(spec: &TaskSpec) -> bool {
+    let check = spec.container().and_then(|container| container.healthcheck.as_ref());
+    check.and_then(|check| check.test.first()).is_some_and(|kind| kind != "NONE")
+}
+
+fn runs_once(spec: &TaskSpec) -> bool {
+    spec.restart.iter().any(|policy| policy.condition() == RestartCondition::None)
 }
 
 /// Whether the task is a one-shot of `skep up` that has done its work.
@@ -115,18 +139,15 @@ pub fn has_finished(task: &Task) -> bool {
 /// `docker stop`. The next deployment starts it again. A server has ports or a health check, or has
 /// run for a while without `restart: "no"`.
 pub fn is_stopped_server(task: &Task) -> bool {
-    /// Just below the time after which a deployment calls a running task converged.
-    const RUN_TIME_MIN: Duration = Duration::from_secs(4);
     let Some(spec) = task.spec.as_deref().filter(|_| has_finished(task)) else { return false };
-    let check = spec.container().and_then(|container| container.healthcheck.as_ref());
-    let has_check = check.and_then(|check| check.test.first()).is_some_and(|kind| kind != "NONE");
     let has_ports = task.endpoint.as_ref().is_some_and(|endpoint| !endpoint.ports.is_empty())
         || task
             .service_annotations
             .iter()
             .any(|service| service.labels.contains_key(labels::HTTPS));
-    let runs_once = spec.restart.iter().any(|policy| policy.condition() == RestartCondition::None);
-    has_check || has_ports || !runs_once && run_time(task, status_time(task)) >= RUN_TIME_MIN
+    has_health_check(spec)
+        || has_ports
+        || !runs_once(spec) && run_time(task, status_time(task)) >= SERVER_RUN_TIME_MIN
 }
 
 /// Whether a task of a one-shot of `skep up` has failed with an exit code of its own, and not

@@ -86,7 +86,7 @@ fn is_dumped_by(run: &BackupRun, task: &Task) -> bool {
 pub fn explain_missing(run: &BackupRun) -> Option<String> {
     (!run.missing.is_empty()).then(|| {
         format!(
-            "the dump lacks {}, because its login is not root; set skep.volume-backup=pause on {}",
+            "the dump lacks {}, which its command cannot read; set skep.volume-backup=pause on {}",
             run.missing, run.service_name
         )
     })

@@ -119,7 +119,7 @@ impl Runner {
         if !result.is_loaded {
             let advice =
                 if result.is_incomplete { "; add --incomplete to accept that" } else { "" };
-            return refuse(format!("{name} keeps its data, because {}{advice}", result.failure));
+            return refuse(format!("{name} was not changed, because {}{advice}", result.failure));
         }
         self.set(|run| {
             run.loading_images.insert(name.to_owned(), image);

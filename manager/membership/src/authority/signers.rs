@@ -144,8 +144,7 @@ fn urls_for(
             current == wanted_root
         } else {
             // An unreadable certificate was already refused when the settings were changed.
-            Certificate::from_pem(ca_cert)
-                .is_ok_and(|certificates| certificates == wanted_root)
+            Certificate::from_pem(ca_cert).is_ok_and(|certificates| certificates == wanted_root)
         }
     };
     let matching = config.external_cas.iter().filter(|ca| signs_for_wanted(&ca.ca_cert));

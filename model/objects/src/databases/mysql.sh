@@ -22,9 +22,10 @@ run_printed() {
   client -e "$1" | client --init-command='/*!80017 set print_identified_with_as_hex = on */'
 }
 
+image_user=$(value MARIADB_USER MYSQL_USER) image_password=$(value MARIADB_PASSWORD MYSQL_PASSWORD)
 user=root password=$(value MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
 if [ -n "$(value MARIADB_RANDOM_ROOT_PASSWORD MYSQL_RANDOM_ROOT_PASSWORD MARIADB_ROOT_PASSWORD_HASH)" ]; then
-  user=$(value MARIADB_USER MYSQL_USER) password=$(value MARIADB_PASSWORD MYSQL_PASSWORD)
+  user=$image_user password=$image_password
 fi
 export MYSQL_PWD="$password"
 
@@ -38,12 +39,33 @@ answers() {
   said=$(client -e 'do 0' 2>&1) || case $said in *'ERROR 1045 '*) ;; *) return 1 ;; esac
 }
 
+print_login_digest() { login_digest "$image_user" "$image_password"; }
+
+program=$(command -v mariadb-dump || echo mysqldump)
+
+# Checks whether the earlier rows of MariaDB's system-versioned tables can be dumped, which needs 10.11.
+can_dump_history() {
+  case $("$program" --help) in *dump-history*) [ -z "$(list_transaction_histories)" ] ;; *) false ;; esac
+}
+
+# A history that is versioned by transaction IDs cannot be dumped, and fails a dump that asks for it.
+list_transaction_histories() {
+  client -e "select table_name from information_schema.columns
+    where generation_expression = 'ROW START' and data_type = 'bigint'"
+}
+
+print_unsaved_histories() {
+  can_dump_history ||
+    client -e "select concat('-- Skep lacks: the history of the system-versioned table ', table_name)
+      from information_schema.tables where table_type = 'SYSTEM VERSIONED' order by table_name limit 1"
+}
+
 # Dumps the databases that the query $1 prints. The other arguments are options.
 dump_databases() {
   names=$(client -e "$1") || return
   shift
   [ -n "$names" ] || return 0
-  program=$(command -v mariadb-dump || echo mysqldump)
+  if can_dump_history; then set -- --dump-history "$@"; fi
   case $("$program" --help) in *set-gtid-purged*) set -- --set-gtid-purged=OFF "$@" ;; esac
   set -f -- "$@" --databases --
   IFS='
@@ -107,7 +129,7 @@ dump_as_root() {
   # The image creates this account, which an administrator may have removed.
   client -e "select 'DROP USER IF EXISTS root@''%'';' from dual
     where not exists (select 1 from mysql.user where user = 'root' and host = '%')"
-  printf '%s\n' '-- Dump completed' '-- Skep has: accounts'
+  printf '%s\n' '-- Dump completed' '-- Skep has: accounts' "-- Skep login: $(print_login_digest)"
 }
 
 # The login sees only the databases on which it has rights, but each database has a folder.
@@ -154,6 +176,7 @@ dump_as_user() {
 dump() {
   echo '-- MySQL dump of Skep'
   if [ "$user" = root ]; then dump_as_root; else dump_as_user; fi
+  print_unsaved_histories
 }
 
 # Removes the databases that the image and its init scripts have created. The settings last until
@@ -173,6 +196,17 @@ clear_accounts() {
 query() { client --force; }
 
 load() { client --force --comments --binary-mode --init-command='set sql_log_bin = 0'; }
+
+# Gives the image's user the present password, in place of the one in the dump.
+load_with_new_password() {
+  status=0
+  load || status=$?
+  printf "set sql_mode = ''; alter user if exists '%s'@'%%' identified by '%s';\n" \
+    "$(escaped "$image_user")" "$(escaped "$image_password")" | client
+  return $status
+}
+
+escaped() { printf '%s\n' "$1" | sed "s/[\\\\']/\\\\&/g"; }
 
 # System tables replace the account of the health check, whose new password is in the volume.
 load_with_system_tables() {

@@ -9,9 +9,12 @@ client() { psql -XAqt --no-password -d template1 "$@"; }
 
 answers() { pg_isready -q; }
 
+print_login_digest() { login_digest "$PGUSER" "$PGPASSWORD"; }
+
 # The settings and the rules for logins are files in the data folder. They follow as comments.
 dump() {
   pg_dumpall --no-password
+  echo "-- Skep login: $(print_login_digest)"
   client -c "
     with files as (
       select name, (pg_stat_file(name)).size > 100000 as is_large
@@ -39,6 +42,23 @@ query() { client; }
 load() {
   export PGOPTIONS="${PGOPTIONS-} -c synchronous_commit=local -c default_transaction_read_only=off"
   client -d postgres
+}
+
+# Sets the present password again after each of the dump's passwords. At the end would be too late,
+# because the client logs in anew for each database. The roles come before the first database.
+load_with_new_password() {
+  {
+    # shellcheck disable=SC2016 # psql runs this command.
+    printf '%s\n' '\set password `printf %s "$PGPASSWORD"`'
+    while IFS= read -r line; do
+      printf '%s\n' "$line"
+      case $line in
+        'ALTER ROLE '*' WITH '*';') echo "alter role current_user password :'password';" ;;
+        '-- PostgreSQL database dump') break ;;
+      esac
+    done
+    cat
+  } | load
 }
 
 list_settings() { client -c 'select lower(name) from pg_settings'; }

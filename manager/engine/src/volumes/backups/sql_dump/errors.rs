@@ -38,6 +38,12 @@ pub fn find(format: Format, output: &mut impl BufRead) -> io::Result<Vec<String>
     Ok(errors)
 }
 
+/// Returns whether an error from [`find`] says that a table of a PostgreSQL dump was there already.
+/// The load runs with English messages.
+pub fn is_of_existing_table(error: &str) -> bool {
+    error.starts_with("CREATE TABLE ") && error.ends_with(" already exists)")
+}
+
 /// Whether another statement of the dump fails if the failure of this one matters. A dump with
 /// `--clean` removes objects, and then creates them. After it has created a role or a database,
 /// which the image may have already, it alters the role, or connects to the database.

@@ -16,6 +16,9 @@ pub struct Notes {
     pub missing: Vec<String>,
     /// Whether the dump has statements for all accounts of MySQL or MariaDB.
     pub has_accounts: bool,
+    /// A digest of the user and password in the service's variables at the time of the dump. Empty
+    /// if it is unknown.
+    pub login_digest: String,
     pub files: Vec<SavedFile>,
 }
 
@@ -44,6 +47,7 @@ impl Notes {
             match (kind, notes.files.last_mut()) {
                 ("lacks", _) => notes.missing.push(value.trim().to_owned()),
                 ("has", _) => notes.has_accounts |= value.trim() == "accounts",
+                ("login", _) => value.trim().clone_into(&mut notes.login_digest),
                 ("line", Some(file)) => file.lines.push(value.to_owned()),
                 ("file", _) => {
                     notes.files.push(SavedFile { name: value.trim().into(), lines: Vec::new() });

@@ -31,6 +31,8 @@ pub struct Table {
     /// As the dump has it, with its quotes.
     name: Vec<u8>,
     pub rows: u64,
+    /// Whether it is a system-versioned table of MariaDB, whose earlier rows a dump can have too.
+    has_history: bool,
 }
 
 /// What is asked of each table in the database.
@@ -61,7 +63,8 @@ impl Contents {
                 script.extend([database_line, b"\n"].concat());
             }
             let select = format!("select concat('{index} ', count(*)) from ");
-            script.extend([select.as_bytes(), &table.name, condition.as_bytes()].concat());
+            let period: &[u8] = if table.has_history { b" for system_time all" } else { b"" };
+            script.extend([select.as_bytes(), &table.name, period, condition.as_bytes()].concat());
         }
         script
     }
@@ -114,7 +117,8 @@ fn of_postgres(dump: &mut (impl BufRead + Seek)) -> io::Result<Contents> {
         } else if is_data_next && let Some(rest) = text.strip_prefix(b"COPY ") {
             is_data_next = false;
             let (database_line, name) = (database_line.clone(), first_name(rest).to_vec());
-            contents.tables.push(Table { database_line, name, rows: count_lines(dump)? });
+            let rows = count_lines(dump)?;
+            contents.tables.push(Table { database_line, name, rows, has_history: false });
         }
     }
     Ok(contents)
@@ -145,6 +149,7 @@ fn first_name(text: &[u8]) -> &[u8] {
 fn of_mysql(dump: &mut impl BufRead) -> io::Result<Contents> {
     let (mut tables, mut line) = (Vec::<Table>::new(), Vec::new());
     let (mut database_line, mut is_in_data) = (Vec::new(), false);
+    let mut has_history = false;
 
     while read_line_start(dump, &mut line)? {
         if is_in_data
@@ -158,8 +163,14 @@ fn of_mysql(dump: &mut impl BufRead) -> io::Result<Contents> {
         let text = line.trim_ascii_end();
         if text.starts_with(b"USE `") {
             database_line = text.to_vec();
+        } else if text.starts_with(b") ENGINE=") {
+            // This line ends the definition of a table.
+            has_history = String::from_utf8_lossy(text)
+                .trim_end_matches(';')
+                .ends_with(" WITH SYSTEM VERSIONING");
         } else if let Some(name) = text.strip_prefix(b"-- Dumping data for table ") {
-            tables.push(Table { database_line: database_line.clone(), name: name.into(), rows: 0 });
+            let (database_line, name) = (database_line.clone(), name.into());
+            tables.push(Table { database_line, name, rows: 0, has_history });
             is_in_data = true;
         } else if text.starts_with(b"DELIMITER ") {
             is_in_data = false;
@@ -250,7 +261,12 @@ mod tests {
 
     #[test]
     fn a_missing_row_or_table_is_a_difference() {
-        let table = |name: &str, rows| Table { database_line: Vec::new(), name: name.into(), rows };
+        let table = |name: &str, rows| Table {
+            database_line: Vec::new(),
+            name: name.into(),
+            rows,
+            has_history: false,
+        };
         let contents =
             Contents { tables: vec![table("orders", 2), table("users", 0)], ..Contents::default() };
 

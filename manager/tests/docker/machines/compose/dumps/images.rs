@@ -24,7 +24,8 @@ const PACK: &str = r#"set -e; unset DOCKER_HOST; mkdir root; cd root
         -c "ENV PATH=/bin:/opt/database/bin:/usr/sbin PGDATA=/var/lib/postgresql/data" - $image
     cd ..; rm -r root"#;
 
-const POSTGRES_PROGRAMS: &str = "{initdb,postgres,pg_ctl,psql,pg_isready,pg_dump,pg_dumpall}";
+const POSTGRES_PROGRAMS: &str =
+    "{initdb,postgres,pg_ctl,psql,pg_isready,pg_dump,pg_dumpall,createdb,dropdb}";
 const POSTGRES_MODULES: &str = "{plpgsql,dict_snowball,unaccent,pg_trgm,utf8_and_iso8859_1}.so";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

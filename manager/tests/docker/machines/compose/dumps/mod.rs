@@ -67,6 +67,8 @@ async fn a_second_dump_of_a_restored_mariadb_equals_the_first() {
     shop.sql("drop user root@'%'");
 
     check_round_trip(&shop);
+
+    assert_eq!(shop.sql("select sum(cents) from prices for system_time all"), "3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +158,7 @@ async fn with_a_random_root_password_all_is_saved_that_the_user_sees() {
     shop.sql("insert into seed values (1); create table blog.posts select * from seed");
 
     let advice =
-        "the database secrets, because its login is not root; set skep.volume-backup=pause";
+        "the database secrets, which its command cannot read; set skep.volume-backup=pause";
     machine.refuses("skep backup run --quiet shop_data", 1, advice);
     assert_eq!(shop.verdict(), "failed");
     machine.refuses(RESTORE, 1, "the database secrets; add --incomplete");
@@ -184,6 +186,63 @@ async fn a_dump_with_system_tables_leaves_mariadb_healthy() {
     shop.restore("");
 
     assert_eq!(shop.sql_of_application("select count(*) from seed"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_keeps_a_password_that_was_changed_in_the_variables_after_the_backup() {
+    let Some(mut shop) = Shop::start(Image::Postgres, "").await else { return };
+    // With this method, each of the test's statements needs the password of the variable.
+    let asks_for_password = "AUTH_HOST: scram-sha-256";
+    shop.deploy(asks_for_password);
+    shop.sql("insert into seed values (1)");
+    shop.back_up_to("first.sql");
+
+    shop.sql("delete from seed; alter role admin password 'it''s `new`'");
+    shop.postgres_password = "it's `new`";
+    shop.deploy(asks_for_password);
+
+    assert!(shop.restore("").contains("their user has the new one"));
+    assert_eq!(shop.sql("select count(*) from seed"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_gets_the_password_of_its_variable_only_if_that_has_changed() {
+    let Some(mut shop) = Shop::start(Image::MariaDb, "").await else { return };
+    shop.deploy(ROOT_PASSWORD);
+    let has_password = |shop: &Shop, password: &str| {
+        let query = format!("select password = password('{password}') from mysql.user");
+        shop.sql(&format!("{query} where user = 'app'")) == "1"
+    };
+    shop.sql("alter user app@'%' identified by 'only in the database'");
+    shop.back_up_to("first.sql");
+
+    shop.restore("");
+    assert!(has_password(&shop, "only in the database"));
+
+    shop.mysql_password = r"it's \new";
+    shop.deploy(ROOT_PASSWORD);
+    shop.restore("");
+    assert!(has_password(&shop, r"it''s \\new"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_given_command_cannot_add_rows_to_those_of_the_init_scripts() {
+    let Some(shop) = Shop::start(Image::Postgres, "insert into seed values (1);").await else {
+        return;
+    };
+    let machine = shop.machine();
+    shop.write_file("", "skep.volume-backup.command: pg_dump -h 127.0.0.1 -U admin shop");
+    shop.up();
+    shop.back_up_to("first.sql");
+
+    let login = "-h 127.0.0.1 -U admin shop";
+    let restore = format!("{RESTORE} --incomplete --load 'psql {login}'");
+    machine.refuses(&restore, 1, "--load 'dropdb -U USER DATABASE && createdb");
+    assert!(machine.sh("skep backup status | grep restore").contains("failed"));
+
+    shop.restore(&format!("--load 'dropdb {login} && createdb {login} && psql {login}'"));
+    assert_eq!(shop.sql("select count(*) from seed"), "1");
+    assert!(!machine.sh("skep backup status").contains("failed"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

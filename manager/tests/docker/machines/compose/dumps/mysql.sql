@@ -16,6 +16,9 @@ create table orders (id int primary key, note varchar(40), code varchar(40) as (
 insert into orders (id, note) values (1, 'Zoë 🐝'), (2, '-- Skep lacks: nothing'), (3, 'a\r\nb');
 create table größen (id int primary key, picture longblob);
 insert into größen values (1, unhex(repeat('00ff27', 10000000)));
+/*M! create table prices (cents int) with system versioning */;
+/*M! insert into prices values (1) */;
+/*M! update prices set cents = 2 */;
 create table sessions (id int) engine = memory;
 create table temporary_grant (id int);
 grant select on shop.größen to reader@'10.%';

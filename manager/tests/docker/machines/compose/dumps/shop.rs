@@ -14,6 +14,10 @@ pub const RESTORE: &str = "skep volume restore --quiet --yes --stop shop_data";
 pub struct Shop {
     machines: Vec<Machine>,
     pub image: Image,
+    /// The value of `POSTGRES_PASSWORD`.
+    pub postgres_password: &'static str,
+    /// The value of `MYSQL_PASSWORD`.
+    pub mysql_password: &'static str,
 }
 
 impl Shop {
@@ -23,7 +27,12 @@ impl Shop {
         if skipped(missing_programs("dumps of databases", &programs)) {
             return None;
         }
-        let shop = Shop { machines: Machine::start(1).await?, image };
+        let shop = Shop {
+            machines: Machine::start(1).await?,
+            image,
+            postgres_password: "swordfish",
+            mysql_password: "app",
+        };
         let machine = shop.machine();
         image.import(machine)?;
         machine.start_skepd(&[]);
@@ -56,6 +65,7 @@ impl Shop {
             ),
             Image::MySql => ("mysql", "mysql", "mysql -h 127.0.0.1 -u app -papp -e 'do 0'"),
         };
+        let Shop { postgres_password, mysql_password, .. } = self;
         let file = format!(
             "name: shop
 services:
@@ -63,8 +73,8 @@ services:
   db:
     image: {}
     restart: always
-    environment: {{ POSTGRES_USER: admin, POSTGRES_PASSWORD: swordfish, POSTGRES_DB: shop,
-      MYSQL_DATABASE: shop, MYSQL_USER: app, MYSQL_PASSWORD: app, {variables} }}
+    environment: {{ POSTGRES_USER: admin, POSTGRES_PASSWORD: {postgres_password:?}, POSTGRES_DB: shop,
+      MYSQL_DATABASE: shop, MYSQL_USER: app, MYSQL_PASSWORD: {mysql_password:?}, {variables} }}
     volumes: [data:/var/lib/{path}, ./init.sql:/docker-entrypoint-initdb.d/init.sql:ro]
     healthcheck: {{ test: \"{check}\", interval: 1s, retries: 60 }}
     labels: {{ skep.volume-backup: {kind}, skep.volume-backup.schedule: '@yearly', {labels} }}

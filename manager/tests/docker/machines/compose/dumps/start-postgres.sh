@@ -10,7 +10,8 @@ fi
 
 if ! [ -s "$PGDATA/PG_VERSION" ]; then
   echo "$POSTGRES_PASSWORD" > /tmp/password
-  initdb --no-sync --locale C --encoding UTF8 --wal-segsize 1 --username "$POSTGRES_USER" --pwfile /tmp/password
+  initdb --no-sync --locale C --encoding UTF8 --wal-segsize 1 --username "$POSTGRES_USER" --pwfile /tmp/password \
+    --auth-host "${AUTH_HOST:-trust}"
   echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
 
   pg_ctl start --wait --options '-c listen_addresses= -k /tmp'

@@ -53,6 +53,9 @@ const NAMED_MAX: usize = 5;
 const NEW_ROOT_PASSWORD: &str = "the database's root has a new random password, which Skep does \
     not show; the dump has no accounts, so only those of the image and its init scripts exist";
 
+const NEW_PASSWORD: &str = "the password in the service's variables has changed since the backup, \
+    so their user has the new one; all other accounts have the passwords of the backup";
+
 /// Why a load ends early.
 enum Stop {
     /// The drill could not be run, which says nothing about the backup.
@@ -156,16 +159,14 @@ impl Load<'_> {
             applied => applied?,
         }
 
-        let has_system_tables = self.dump.contents.has_system_tables;
-        let function = if has_system_tables { "load_with_system_tables" } else { "load" };
+        let client = Client { container: &container, database };
+        let function = self.choose_load_function(&client).await?;
         let (exit, errors) = self.feed(&container, &database.command(function)).await?;
         // The MySQL client reports each error, and psql ends when it loses its connection.
         if exit.code != 0 && (errors.is_empty() || database == Database::Postgres) {
             self.missing.push(format!("the rest of the dump (its client {exit})"));
         }
         self.missing.extend(errors);
-
-        let client = Client { container: &container, database };
         self.missing.extend(client.differences(&self.dump.contents, Question::CountRows).await?);
 
         // These changes come last, because they can end the rights of the client.
@@ -176,6 +177,25 @@ impl Load<'_> {
             client.call("set_root_hash", &[]).await?;
         }
         Ok(container)
+    }
+
+    /// Returns the function of the database's script that loads this dump.
+    ///
+    /// If the user has changed the password in the service's variables since the dump, the
+    /// application uses the new one. An unchanged variable says nothing: images read it only for a
+    /// new database, so it may have been out of date for years.
+    async fn choose_load_function(&mut self, client: &Client<'_>) -> Step<&'static str> {
+        if self.dump.contents.has_system_tables {
+            return Ok("load_with_system_tables");
+        }
+
+        let (then, now) = (&self.dump.notes.login_digest, client.call("print_login_digest", &[]));
+        let now = now.await?;
+        if then.is_empty() || ["", then].contains(&now.trim()) {
+            return Ok("load");
+        }
+        self.warnings.push(NEW_PASSWORD.to_owned());
+        Ok("load_with_new_password")
     }
 
     /// Returns a container whose server has no database and no account that the dump would lack.
@@ -230,6 +250,14 @@ impl Load<'_> {
         let (exit, errors) = self.feed(&container, given_command(self.drill.command)).await?;
         if exit.code != 0 {
             return Err(Stop::Failed(format!("the command that loads the dump {exit}")));
+        }
+        // The dump's rows were added to those of the existing table, which nobody should accept.
+        if let Some(error) = errors.iter().find(|error| errors::is_of_existing_table(error)) {
+            return Err(Stop::Failed(format!(
+                "the image or its init scripts have created a table of the dump: {error}; let the \
+                 command remove it first, as in --load 'dropdb -U USER DATABASE && createdb -U USER \
+                 DATABASE && psql -U USER DATABASE'"
+            )));
         }
         self.missing.extend(errors);
         if !self.dump.notes.files.is_empty() {

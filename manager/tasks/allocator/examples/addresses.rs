@@ -96,6 +96,7 @@ fn main() {
         let fragments = give_and_take_back(&mut fragments, 1);
         println!("{count:>8}{one_more:>11.0}{renewed:>11.0}{fragments:>15.0}");
     }
+
     println!("\nmany networks, ns");
     println!("networks   an address given and taken back   a network added and removed");
     for count in [1, 100, 1_000, 10_000] {

@@ -116,6 +116,8 @@ impl TxAllocator<'_> {
         expired: &[NetworkId],
     ) -> Result<Vec<BlockReason>, StoreError> {
         let Some(node) = self.tx.get::<Node>(&id).cloned() else { return Ok(Vec::new()) };
+
+        // Every node needs the ingress network, and the networks of its tasks.
         let mut blocked = Vec::new();
         let mut wanted = Vec::new();
         let ingress = self.allocations.ingress(self.tx).map(|network| network.id.clone());
@@ -128,6 +130,8 @@ impl TxAllocator<'_> {
                 Err(AllocError::Store(error)) => return Err(error),
             }
         }
+
+        // Keep the existing attachments, and allocate addresses in the networks that have none.
         let kept = nodes::keep(self.tx, id, &node, &wanted, expired);
         let mut attachments = kept.attachments;
         for (network_id, network) in &wanted {
@@ -146,6 +150,7 @@ impl TxAllocator<'_> {
                 }
             }
         }
+
         if attachments != node.attachments || node.attachment.is_some() {
             self.write(Node { attachments, attachment: None, ..Node::clone(&node) })?;
             self.allocations.release(Owner::Node(id), kept.freed);
@@ -201,8 +206,8 @@ impl TxAllocator<'_> {
         Ok(attachments)
     }
 
-    /// The attachment with its network and, for overlay networks, with addresses: the requested
-    /// ones, and one of each remaining family of the network.
+    /// Returns the attachment with its network filled in. In an overlay network it also gets
+    /// addresses: the requested ones, and one of each remaining family of the network.
     fn attach(
         &mut self,
         task: TaskId,
@@ -218,9 +223,12 @@ impl TxAllocator<'_> {
         if Kind::of(&network) != Kind::Overlay {
             return Ok(NetworkAttachment { network: shared, ..attachment });
         }
+
         let owner = Owner::Task(task);
         let name = || network::name(&network).into_owned();
         let none = |source| BlockReason::Addresses { network: name(), source: Box::new(source) };
+
+        // Claim the requested addresses.
         let mut addresses = Vec::with_capacity(1);
         let mut named = Vec::new();
         for text in &attachment.addresses {
@@ -234,6 +242,8 @@ impl TxAllocator<'_> {
             named.push(Family::of(&claimed));
             addresses.push(claimed.to_string());
         }
+
+        // Allocate one address of each family that was not requested.
         let mut families: Vec<Family> = Vec::new();
         for family in network::families(&network) {
             if named.contains(&family) || families.contains(&family) {
@@ -244,6 +254,7 @@ impl TxAllocator<'_> {
             allocated.push((id, address.addr()));
             addresses.push(address.to_string());
         }
+
         Ok(NetworkAttachment { network: shared, addresses, ..attachment })
     }
 

@@ -131,7 +131,8 @@ impl Allocator {
         let mut dirty = Dirty::default();
         let networks = tables.all::<Network>().filter(|n| !network::is_allocated(n));
         dirty.networks.extend(networks.filter_map(|network| network.id.parse::<NetworkId>().ok()));
-        // Of these nearly all lack nothing, and cost no write.
+        // Nearly all services and nodes are fully allocated already, so checking them causes no
+        // write.
         let services = tables.all::<Service>();
         dirty.services.extend(services.filter_map(|s| s.id.parse::<ServiceId>().ok()));
         dirty.nodes.extend(tables.all::<Node>().filter_map(|node| node.id.parse::<NodeId>().ok()));

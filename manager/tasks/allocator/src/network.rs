@@ -1,5 +1,6 @@
-//! What the managers add to a network: driver name and state, subnets with gateways, and VXLAN ids.
-//! In the form that a stock manager uses, because engines configure themselves from it.
+//! Allocates the manager-assigned parts of a network: driver name and state, subnets with gateways,
+//! and VXLAN IDs. They are stored in the form that a stock manager uses, because engines configure
+//! themselves from it.
 
 use std::{borrow::Cow, net::IpAddr};
 

@@ -63,9 +63,9 @@ pub(super) struct AllocationPass {
 /// An item with its input.
 pub(super) struct WorkItem {
     pub item: Item,
-    /// Of a node: the networks that its tasks use.
+    /// If the item is a node: the networks that its tasks use.
     pub used: Vec<NetworkId>,
-    /// Of a node: the networks in which its released address can be freed.
+    /// If the item is a node: the networks in which its released address can be freed.
     pub expired: Vec<NetworkId>,
 }
 

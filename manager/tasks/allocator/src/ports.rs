@@ -54,9 +54,9 @@ impl PortTable {
         table
     }
 
-    /// The ports for a service's spec. Named ports must be free. Others keep the port that they
-    /// `had` for the same target, or get a free one. Ports that the service no longer needs are
-    /// released. On an error the table is unchanged.
+    /// Allocates the published ports for a service's spec. Explicitly named ports must be free.
+    /// Others keep the port that they `had` for the same target, or get a free one. Ports that the
+    /// service no longer needs are released. On an error the table is unchanged.
     pub fn assign(
         &mut self,
         service: ServiceId,
@@ -74,6 +74,8 @@ impl PortTable {
                 });
             }
         }
+
+        // A dynamic port keeps its previous number, unless the spec now names that number.
         let named: HashSet<Port> = spec.ports.iter().filter_map(fixed).collect();
         let mut kept: Vec<&PortConfig> = had
             .iter()
@@ -94,6 +96,8 @@ impl PortTable {
                 taken.insert(key);
             }
         }
+
+        // The remaining dynamic ports get free numbers.
         let before = cursor.last.clone();
         for port in ports.iter_mut().filter(|port| open(port)) {
             let Some(free) = self.next_free(service, port.protocol, &taken, cursor) else {
@@ -103,6 +107,8 @@ impl PortTable {
             port.published_port = free;
             taken.insert((port.protocol, free));
         }
+
+        // Nothing can fail from here on, so the table is updated.
         self.held.retain(|_, holder| *holder != service);
         let ingress = ports.iter().filter(|port| is_ingress_port(port)).filter_map(fixed);
         self.held.extend(ingress.map(|port| (port, service)));
@@ -257,6 +263,7 @@ mod tests {
             let mut table = PortTable::default();
             let mut cursor = Cursor::default();
             let mut services: BTreeMap<u8, Vec<PortConfig>> = BTreeMap::new();
+
             for (service, ports) in steps {
                 let text: Vec<String> = ports
                     .iter()
@@ -268,6 +275,7 @@ mod tests {
                 let mut asked = spec(&text.join(" "));
                 let mut seen = HashSet::new();
                 asked.ports.retain(|p| p.published_port == 0 || seen.insert((p.protocol, p.published_port)));
+
                 let had = services.get(&service).cloned().unwrap_or_default();
                 let name = id(&format!("s{service}"));
                 if let Ok(given) = table.assign(name, &asked, &had, &mut cursor) {
@@ -278,6 +286,7 @@ mod tests {
                     }
                     services.insert(service, given);
                 }
+
                 let all: Vec<Port> = services.values().flatten().filter_map(fixed).collect();
                 let distinct: HashSet<Port> = all.iter().copied().collect();
                 prop_assert_eq!(all.len(), distinct.len());

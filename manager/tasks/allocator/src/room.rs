@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between log lines about the same network.
 const LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What to do about a full ingress network.
+/// The advice for a full ingress network.
 pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one (docs/guides/networks.md, \"Replace a network\")";
 
 /// The addresses of a network: of the family that has the smallest part left, because users need
@@ -43,7 +43,8 @@ pub struct NetworkRoom {
 }
 
 impl NetworkRoom {
-    /// Of a network with this usage; `None` if it has no subnets.
+    /// Computes the free addresses of a network from the usage of its subnets. Returns `None` if it
+    /// has no subnets.
     pub(super) fn new(network: &Network, usage: &[SubnetUsage]) -> Option<NetworkRoom> {
         let of_family = |family| {
             let usage = usage.iter().filter(move |usage| Family::of(&usage.subnet.net) == family);
@@ -157,7 +158,7 @@ mod tests {
         assert_eq!(due(1, &[("a", 0), ("b", 20)]), ["b"]);
         assert_eq!(due(24 * 60 - 1, &[("a", 0), ("b", 20)]), [""; 0]);
         assert_eq!(due(24 * 60, &[("a", 0), ("b", 20)]), ["a"]);
-        // It had room in between.
+        // Network "a" has free addresses for a while, so it is due again as soon as it fills up.
         assert_eq!(due(24 * 60 + 1, &[("a", 90), ("b", 20)]), ["b"]);
         assert_eq!(due(24 * 60 + 2, &[("a", 20), ("b", 20)]), ["a"]);
     }

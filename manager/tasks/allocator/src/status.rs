@@ -1,4 +1,4 @@
-//! What the allocator knows while its manager leads, for metrics and warnings.
+//! The allocator's state on the leader, published for metrics and warnings.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! What the labels of a service say about its schedule.
+//! Parses the schedule of a service, and its options, from the service's labels.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::schedule::{Schedule, time_zone};
 pub struct Policy {
     /// When the job is due.
     pub schedule: Schedule,
-    /// What happens at a due time while a run has not ended.
+    /// The action to take when a run is due while the previous one has not ended.
     pub overlap: Overlap,
     /// How long after its due time a run may still start.
     pub max_lateness: Duration,

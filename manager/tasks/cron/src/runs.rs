@@ -284,10 +284,13 @@ impl Job {
         if first > self.now.seconds {
             return Next::At(first);
         }
+
         let is_busy = self.is_busy(tables);
         if is_busy && overlap == Overlap::Queue {
             return Next::Running;
         }
+
+        // Only the latest due time can start a run. The others are recorded as not started.
         let last = self.policy.schedule.last(first, self.now.seconds);
         self.record.handled_until = at(last);
         if self.now.seconds.abs_diff(last) > max_lateness.as_secs() {
@@ -304,6 +307,7 @@ impl Job {
             }
             self.start(at(last));
         }
+
         next(self).map_or(Next::Never, Next::At)
     }
 

@@ -140,6 +140,7 @@ fn expressions_are_read_as_people_write_them() {
             "{text}"
         );
     }
+
     for text in [
         "",
         "daily",

@@ -48,7 +48,8 @@ pub async fn run(store: Store, clock: Clock) {
             };
             tokio::select! {
                 commit = watcher.next() => {
-                    // It has fallen behind, or the swarm's setting has changed.
+                    // Start over if the watcher has fallen behind, or the swarm's setting has
+                    // changed.
                     if !commit.is_ok_and(|commit| timer.observe(&commit)) {
                         break;
                     }
@@ -73,7 +74,7 @@ struct Timer {
     /// At the next poll.
     polled: BTreeSet<ServiceId>,
     due: BTreeMap<ServiceId, i64>,
-    /// The same entries, in order of time.
+    /// The entries of `due`, ordered by time.
     by_time: BTreeSet<(i64, ServiceId)>,
 }
 

@@ -1,6 +1,6 @@
-//! What an engine needs to create a container, and the stored spec does not have: the daemon's
-//! socket, a pull token, the stop time and the host name. [`super::sent_task`] decides when they
-//! are sent.
+//! Adds the values to a task that an engine needs to create its container, but that the stored spec
+//! lacks: the daemon's socket, a pull token, the stop time and the host name. [`super::sent_task`]
+//! decides when they are sent.
 
 use skep_objects::{
     host_names,

@@ -107,7 +107,7 @@ struct Swarm {
 }
 
 impl Swarm {
-    /// That many nodes, each with an agent, and a dispatcher.
+    /// Starts a dispatcher and `count` nodes, each with an agent.
     async fn of(count: usize) -> Swarm {
         let store = Store::system();
         let solo = lead_alone(&store);
@@ -116,6 +116,7 @@ impl Swarm {
         for result in store.batch(nodes, |tx, node| tx.create(node)).await {
             result.unwrap();
         }
+
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
             store: store.clone(),
@@ -126,6 +127,7 @@ impl Swarm {
             metrics: DispatcherMetrics::default(),
         });
         let leading = tokio::spawn(run(dispatcher.clone()));
+
         let mut agents = JoinSet::new();
         for (seed, name) in names.into_iter().enumerate() {
             let host = description::described(&name, 2, 1 << 30);
@@ -138,6 +140,7 @@ impl Swarm {
             });
             agents.spawn(async move { agent.run(CancellationToken::new()).await });
         }
+
         Swarm { store, dispatcher, leading, agents, _solo: solo }
     }
 

@@ -22,8 +22,8 @@ pub enum TaskChange {
     Changed,
 }
 
-/// What may differ from what was sent. Each object is listed once, so the size is bounded by the
-/// node's objects.
+/// The objects that may have changed since they were last sent to the node. Each is listed once, so
+/// the size is bounded by the number of the node's objects.
 #[derive(Debug, Default)]
 pub struct Dirty {
     /// Anything may be different.

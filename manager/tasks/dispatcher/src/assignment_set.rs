@@ -196,7 +196,7 @@ impl AssignmentSet {
         let volume = tables.get::<Volume>(&id);
         let ordered = volume.and_then(|one| Some((volumes::order(tables, one, &self.node)?, one)));
         let Some((order, volume)) = ordered else {
-            // It was removed by force.
+            // The volume was removed by force.
             if let Some((Order::Mount, assignment)) = self.volumes.remove(&id) {
                 changes.forget(vec![Item::Volume(assignment)]);
             }

@@ -243,8 +243,8 @@ fn messages<T: Send + 'static, S: Send + 'static>(
     .boxed()
 }
 
-/// The assignments of the session's node: the complete set, then changes. They follow `earlier`
-/// messages of other leaders.
+/// Streams the assignments of the session's node: first the complete set, then changes. The
+/// messages continue after the `earlier` ones that other leaders have sent.
 pub(super) fn assignments(
     leadership: Arc<Leadership>,
     session: Arc<Session>,
@@ -253,6 +253,7 @@ pub(super) fn assignments(
     let set =
         AssignmentSet::new(session.node).after(earlier).with(leadership.driver_secrets.clone());
     let sent = (set, DeferredTasks::new(session.clone()));
+
     messages(
         AssignmentStream::new(leadership, session),
         sent,
@@ -263,10 +264,12 @@ pub(super) fn assignments(
             } else {
                 set.incremental(view, dirty, |id, task| deferred.defers(id, task))
             };
+
             for (task, state) in set.take_resends() {
                 stream.queue.resend_at(store, task, state);
             }
             deferred.keep(|id| dirty.deferred.contains_key(id));
+
             if let Some(message) = &message {
                 metrics.assignment_messages.inc();
                 metrics.assignment_changes.inc_by(message.changes.len() as u64);

@@ -1,5 +1,5 @@
-//! What a node is told, against an agent that does as engines do: it takes the first set for
-//! everything, applies what comes after it, and notices a gap.
+//! Tests the assignments that a node is sent, against a model agent that behaves like an engine: it
+//! takes the first set as complete, applies the changes that follow, and notices gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use super::{
 
 const NODE: &str = "w";
 
-/// What an engine holds.
+/// A model of an engine's agent, with the assignments that it has received.
 #[derive(Debug, Default, PartialEq)]
 struct Agent {
     last: String,
@@ -172,7 +172,7 @@ impl Scene {
         messages
     }
 
-    /// What the agent must hold by the store alone.
+    /// Computes from the store alone which tasks and other objects the agent must have.
     fn expected(&self) -> (BTreeSet<String>, BTreeSet<String>) {
         let view = self.store.view();
         let (mut tasks, mut others) = (BTreeSet::new(), BTreeSet::new());

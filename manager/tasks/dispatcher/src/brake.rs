@@ -33,7 +33,7 @@ const RECONNECTING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 pub struct NodeCounts {
     /// All nodes that were up recently.
     pub nodes: usize,
-    /// Of these, those that are overdue, silent, or were declared down recently.
+    /// The number of those `nodes` that are overdue, silent, or were declared down recently.
     pub silent: usize,
     /// Those that have just registered, and had not failed.
     pub returned: usize,

@@ -41,7 +41,7 @@ const FIRST_PROBES_MAX: usize = 20;
 /// anyway.
 pub(super) const PROBES_MAX: usize = 64;
 
-/// What is known of an engine's gossip port.
+/// The known state of an engine's gossip port.
 #[derive(Debug)]
 pub struct EnginePort(AtomicU8);
 
@@ -127,8 +127,8 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
             return session.port.set(ANSWERED);
         }
         match probe_port(addr).await {
-            // It is alive, and gets the full grace period. It may still fail in that time, so it is
-            // probed again.
+            // The engine is alive, and gets the full grace period. It may still fail in that time,
+            // so it is probed again.
             Answer::Open => return session.port.set(ANSWERED),
             Answer::Silence if attempt >= ATTEMPTS => break,
             Answer::Silence | Answer::Refused => {}

@@ -123,8 +123,8 @@ pub(super) fn affected_nodes<'a>(
     first.into_iter().chain(second).map(|(task, task_change)| (task.node_id.as_str(), task_change))
 }
 
-/// Whether two versions of a task differ only in status and version. Destructured, so that nothing
-/// is copied and no new field is forgotten.
+/// Returns whether two versions of a task differ only in status and version. The task is
+/// destructured, so that nothing is copied and no new field is forgotten.
 fn same_but_status(a: &Task, b: &Task) -> bool {
     let Task {
         id,
@@ -145,6 +145,7 @@ fn same_but_status(a: &Task, b: &Task) -> bool {
         job_iteration,
         volumes,
     } = a;
+
     *desired_state == b.desired_state
         && *id == b.id
         && *spec_version == b.spec_version
@@ -187,6 +188,7 @@ mod tests {
         let ending = task("a", Running, Shutdown);
         let placed = Task { slot: 1, ..assigned.clone() };
         let moved = task("b", Assigned, Running);
+
         type Row<'a> = (Option<&'a Task>, Option<&'a Task>, &'a [(&'a str, TaskChange)]);
         let table: [Row<'_>; 11] = [
             (None, Some(&pending), &[]),
@@ -205,6 +207,7 @@ mod tests {
                 &[("a", TaskChange::Changed), ("b", TaskChange::Changed)],
             ),
         ];
+
         for (old, new, expected) in table {
             assert_eq!(affected_nodes(old, new).collect::<Vec<_>>(), expected, "{old:?} {new:?}");
         }

@@ -119,6 +119,7 @@ impl Leadership {
             writes,
             over: AtomicBool::new(false),
         };
+
         leadership.publish_cluster_info(&view);
         (Arc::new(leadership), queue)
     }
@@ -177,19 +178,24 @@ impl Leadership {
                 return Err(Status::unknown("node not found"));
             }
         };
+
         self.count_registration(node)?;
         self.count_for_storm();
+
+        // Extend the node's deadline before the write, which can take a while.
         let grace = self.period() * UNKNOWN_GRACE_PERIODS;
         {
             let mut liveness = self.liveness.lock();
             liveness.registering(node, self.listened(), grace);
             liveness.set_runs_tasks(&node, runs_tasks);
         }
+
         self.sessions.end(&node, End::Superseded);
         self.write(node, Some(NodeChange::Ready { description, addr })).await?;
         if new_local_engine {
             sleep(GOSSIP_PORT_RELEASE_DELAY).await;
         }
+
         self.unless_over(self.open_session(node, has_engine))
     }
 
@@ -287,7 +293,7 @@ impl Leadership {
     ) -> Result<Option<Arc<Session>>, Status> {
         self.sessions.check(node, id).map(Some).or_else(|_| {
             let may_resume = self.may_resume(node, &self.liveness.lock());
-            // It may have been resumed since the first look.
+            // The session may have been resumed since the first check.
             if may_resume { Ok(None) } else { self.sessions.check(node, id).map(Some) }
         })
     }

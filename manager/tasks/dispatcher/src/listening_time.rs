@@ -41,8 +41,8 @@ pub enum SweepTiming {
     OnTime,
     /// The leader stalled, so no node expires in this sweep.
     Stalled,
-    /// It stalled for so long that the calls of its nodes timed out, and they have to register
-    /// again.
+    /// The leader stalled for so long that the calls of its nodes timed out, and they have to
+    /// register again.
     LostSessions,
 }
 

@@ -116,28 +116,28 @@ impl NodeState {
 /// The new state of a node whose deadline has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expired {
-    /// It is silent. Its session is over, if it had one.
+    /// The node has missed its deadline. Its session is over, if it had one.
     Silent {
         /// The node.
         node: NodeId,
         /// The session.
         session: Option<SessionId>,
     },
-    /// It stays unknown for now, because too many nodes fell silent together. Reported once.
+    /// The node stays unknown for now, because too many nodes fell silent together. Reported once.
     Held {
         /// The node.
         node: NodeId,
         /// The reason.
         hold: Hold,
     },
-    /// It is down.
+    /// The node is declared down.
     Down {
         /// The node.
         node: NodeId,
         /// Whether it had registered with this leader.
         registered: bool,
     },
-    /// It has been down for so long that its tasks are orphaned.
+    /// The node has been down for so long that its tasks are orphaned.
     DownTooLong {
         /// The node.
         node: NodeId,
@@ -338,6 +338,8 @@ impl Liveness {
         if !has_new && now < self.next_release {
             return;
         }
+
+        // Drop the entries of nodes that were removed or have changed state since they were queued.
         let nodes = &self.nodes;
         self.silent.retain(|(node, number, _)| {
             nodes.get(node).is_some_and(|watched| watched.queued_as == *number)
@@ -345,6 +347,7 @@ impl Liveness {
         if self.silent.is_empty() {
             return;
         }
+
         self.next_release = now + RELEASE_INTERVAL;
         let (allowed, hold) = self.brake.allows(now, limits, self.counts(now));
         let released: Vec<_> = self.silent.drain(..allowed.min(self.silent.len())).collect();
@@ -358,6 +361,8 @@ impl Liveness {
             let (recent_until, orphaned_at) = (millis(recent_until), millis(orphaned_at));
             self.set(node, NodeState::Down { recent_until, orphaned_at });
         }
+
+        // Report each node that is held back, once.
         for (node, _, reported) in self.silent.iter_mut().filter(|(.., reported)| !reported) {
             *reported = true;
             expired.push(Expired::Held { node: *node, hold });

@@ -65,6 +65,7 @@ impl DispatcherMetrics {
             "Silent nodes that are not declared down, because many fell silent together",
             self.held_nodes.clone(),
         );
+
         let counters: [(&str, &str, &Counter); 5] = [
             (
                 "skep_dispatcher_resumed_sessions",

@@ -23,18 +23,18 @@ pub const HEARTBEAT_FAILURE_UNKNOWN: &str = "heartbeat failure for node in \"unk
 )]
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeChange {
-    /// It registered, or changed its description.
+    /// The node registered, or changed its description.
     Ready {
         /// The new description; `None` keeps the stored one.
         description: Option<NodeDescription>,
         /// Its IP address; empty keeps the stored one.
         addr: String,
     },
-    /// It has not registered with this leader yet.
+    /// The node has not registered with this leader yet.
     Unknown,
-    /// It is silent, and not declared down yet, for this reason.
+    /// The node is silent, but is not declared down yet, for this reason.
     Held(Hold),
-    /// It is down, for this reason.
+    /// The node is down, for this reason.
     Down(&'static str),
 }
 
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_of_a_node() {
+    fn each_change_gives_the_expected_node_status() {
         use State::{Disconnected, Down, Ready, Unknown};
         let table = [
             (node(Unknown, "new", ""), ready(Some("h"), "10.0.0.1"), "READY  @10.0.0.1 h"),

@@ -29,7 +29,7 @@ use super::additions;
 const CONSTANT_LABELS: [&str; 5] =
     [MOVED_LABEL, PINNED_LABEL, "skep.failures", "skep.restarts", "skep.starting-since"];
 
-/// What a stream of assignments remembers of a task.
+/// The state that an assignment stream keeps for a task that it has sent.
 #[derive(Debug, Default)]
 pub struct SentTask {
     /// The version that was sent last.
@@ -46,7 +46,7 @@ pub struct Update {
 }
 
 impl SentTask {
-    /// What to send for the stored task.
+    /// Returns the form of the stored task to send to the node, and when to send it again.
     pub fn update(&mut self, tables: &Tables, stored: &Task, is_first_message: bool) -> Update {
         let mut task = final_form(stored);
         let has_additions = state(stored) < TaskState::Ready as i32 && additions::apply_to(stored);

@@ -229,7 +229,7 @@ pub fn calling_node<T>(request: &Request<T>) -> Result<(NodeId, String), Status>
 async fn remove_unassigned(store: &Store, tasks: &[TaskId]) -> Result<(), Status> {
     let removed = store.update(|tx| {
         for id in tasks {
-            // It may just have been assigned.
+            // The task may have been assigned in the meantime.
             if tx.get::<Task>(id).is_some_and(|task| state(task) <= TaskState::Assigned as i32) {
                 tx.remove::<Task>(id)?;
             }

@@ -34,7 +34,7 @@ struct SessionStream {
     // Version of the node object and cluster information of the last message.
     sent: Option<(Option<u64>, Arc<ClusterInfo>)>,
     over: Option<End>,
-    /// What the last message had besides the managers.
+    /// The contents of the last message, apart from the managers.
     contacts: Option<Box<Contacts>>,
     /// The keys of the last message, while the engine catches up with missed rotations.
     key_step: Option<Vec<NetworkKeyId>>,

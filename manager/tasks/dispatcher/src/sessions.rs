@@ -81,7 +81,7 @@ pub struct Session {
     pub forwarder: std::sync::OnceLock<Arc<str>>,
     /// When the node registered; not set for a session that was resumed from an earlier leader.
     pub registered_at: std::sync::OnceLock<tokio::time::Instant>,
-    /// It was resumed, and its node has sent no heartbeat since.
+    /// Whether the session was resumed, and its node has sent no heartbeat since.
     pub is_unconfirmed: AtomicBool,
     signal: watch::Sender<Signal>,
     /// The load balancers that the node knows.

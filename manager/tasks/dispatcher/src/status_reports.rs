@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(reports.take(9).tasks.len(), 1);
         reports.flush_transient();
         assert!(reports.is_transient_empty());
-        // It is to be written now, and stays so.
+        // A flushed report stays due for writing, even if another transient state replaces it.
         reports.task("p0".parse().unwrap(), status(TaskState::Starting, ""));
         assert!(reports.is_transient_empty());
         assert_eq!(reports.take(9).tasks.len(), 3);

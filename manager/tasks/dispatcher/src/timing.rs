@@ -18,8 +18,8 @@ pub const HEARTBEATS_PER_SECOND_MAX: u32 = 500;
 /// Heartbeats are due at multiples of this, so that many arrive together: one after the other, each
 /// costs half as much as alone. Short enough for the next slot to be far from the end of the grace.
 pub const HEARTBEAT_SLOT: Duration = Duration::from_millis(250);
-/// The same for long periods, when there are so many nodes that none of them is in the processor's
-/// cache.
+/// Replaces `HEARTBEAT_SLOT` for long heartbeat periods, when there are so many nodes that none of
+/// them is in the processor's cache.
 pub const LONG_HEARTBEAT_SLOT: Duration = Duration::from_secs(1);
 /// A heartbeat that is delayed by more than this, or by half a period, is missing.
 pub const HEARTBEAT_TOLERANCE: Duration = Duration::from_secs(2);

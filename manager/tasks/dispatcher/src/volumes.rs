@@ -1,4 +1,5 @@
-//! What a node is told about cluster volumes, and what its reports change. Pure.
+//! Computes the assignments of cluster volumes for a node, and the effects of its reports. Does no
+//! I/O.
 
 use skep_objects::{
     cluster_volumes::{of_task, status_on},
@@ -12,7 +13,7 @@ use skep_proto::{
 use skep_records::{ReadResult as _, RecordError, cluster_volumes as records};
 use skep_store::{Tables, Tx};
 
-/// What a node has to do with a volume.
+/// An instruction to a node about a cluster volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     Mount,

@@ -1,10 +1,10 @@
-//! What the orchestrator costs for each task, in µs of its own thread's time, from a thousand tasks
-//! to a hundred thousand: `cargo run --release -p skep-orchestrator --example orchestrator_bench`.
+//! Measures the orchestrator's CPU time per task, in µs, from a thousand tasks to a hundred
+//! thousand: `cargo run --release -p skep-orchestrator --example orchestrator_bench`.
 //!
-//! It runs alone on a thread, on a store that leads alone; on another thread every task is taken
-//! through its states as allocator, scheduler and workers would. What it costs is its own deciding
-//! and its transactions up to where they are proposed: applying, replication and disk are the same
-//! for every writer and not counted.
+//! The orchestrator runs alone on a thread, on a single-manager store. Another thread takes every
+//! task through its states, as the allocator, the scheduler and workers would. The figure covers
+//! the orchestrator's decisions, and its transactions until they are proposed. Applying,
+//! replication and disk are the same for every writer, and are not counted.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -29,7 +29,7 @@ const SIZES: [u64; 4] = [1_000, 10_000, 30_000, 100_000];
 const NODES: usize = 1_000;
 /// Tasks moved on at a time: few enough that no watcher falls behind.
 const AT_ONCE: usize = 5_000;
-/// What each task goes through after it was created.
+/// The states that each task goes through after its creation.
 const STATES: [TaskState; 6] = [
     TaskState::Pending,
     TaskState::Assigned,
@@ -82,9 +82,11 @@ impl Bench {
         let mut waiting: VecDeque<Arc<Task>> =
             view.find::<Task>(By::Service(self.service)).cloned().collect();
         drop(view);
+
         let mut finished = HashSet::new();
         let mut next_node = 0;
         loop {
+            // Choose the next state of the tasks that have changed.
             let mut moves: Vec<(TaskId, TaskState, Option<String>)> = Vec::new();
             let ready = waiting.len().min(AT_ONCE);
             for task in waiting.drain(..ready) {
@@ -110,6 +112,7 @@ impl Bench {
             if finished.len() as u64 >= count {
                 return;
             }
+
             self.store
                 .batch(moves, |tx, (id, state, node)| {
                     let now = tx.now();
@@ -130,6 +133,8 @@ impl Bench {
                     Ok::<(), StoreError>(())
                 })
                 .await;
+
+            // Collect the changed tasks. Block only if there is nothing else to do.
             let mut commits = Vec::new();
             if waiting.is_empty() {
                 commits.push(watcher.next().await.expect("this keeps up"));
@@ -163,6 +168,8 @@ async fn bench(replicas: u64) {
     let _solo = lead_alone(&store);
     let mut rng = StdRng::seed_from_u64(1);
     let nodes: Vec<NodeId> = (0..NODES).map(|_| NodeId::random(&mut rng)).collect();
+
+    // The orchestrator has a thread of its own, so that its CPU time can be measured.
     let (sender, receiver) = std::sync::mpsc::channel();
     let orchestrated = store.clone();
     let stop = Arc::new(tokio::sync::Notify::new());
@@ -177,9 +184,11 @@ async fn bench(replicas: u64) {
             }
         });
     });
+
     let service = ServiceId::random(&mut rng);
     let thread_id = receiver.recv().expect("the thread runs");
     let bench = Bench { store, service, nodes, thread: thread_id };
+
     bench
         .write(|tx| {
             tx.create(Cluster { id: "cluster".into(), ..Default::default() })?;
@@ -217,6 +226,7 @@ async fn bench(replicas: u64) {
             Ok(())
         })
         .await;
+
     let set = |replicas| {
         move |spec: &mut ServiceSpec| {
             spec.mode = Some(Mode::Replicated(ReplicatedService { replicas }));
@@ -226,12 +236,14 @@ async fn bench(replicas: u64) {
         task.status.as_ref().is_some_and(|status| status.state == TaskState::Running as i32)
             && task.desired_state == TaskState::Running as i32
     };
+
     bench
         .measure("from nothing to RUNNING", replicas, async {
             bench.set_spec(set(replicas)).await;
             bench.work_until(replicas, running).await;
         })
         .await;
+
     bench
         .measure("updated to another spec", replicas, async {
             bench.set_spec(|spec| spec.task.as_mut().expect("it has one").force_update += 1).await;
@@ -240,6 +252,7 @@ async fn bench(replicas: u64) {
             bench.work_until(replicas, |task| running(task) && task.spec_version == version).await;
         })
         .await;
+
     bench
         .measure("removed", replicas, async {
             bench.write(|tx| tx.remove::<Service>(&bench.service).map(drop)).await;
@@ -250,6 +263,7 @@ async fn bench(replicas: u64) {
             bench.work_until(replicas, gone).await;
         })
         .await;
+
     stop.notify_one();
     thread.join().expect("it ends");
 }

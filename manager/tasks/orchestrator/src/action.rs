@@ -213,6 +213,7 @@ fn replace(
     let Some(service) = service else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
     let Replacement { decision, task } = slot.replace(start_first, rng);
+
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
         in_progress: decision.in_progress,
@@ -229,6 +230,7 @@ fn replace(
         grown: created && is_full(&slot),
         ..ActionOutcome::default()
     };
+
     make(tx, cache, decision.changes)?;
     Ok(outcome)
 }

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_task_would_feel_makes_it_dirty() {
+    fn only_changes_that_affect_the_task_make_it_dirty() {
         let node = Node { id: "n1".into(), spec: Some(NodeSpec::default()), ..Default::default() };
         let base = spec("v1", "", "");
         let running = TaskState::Running;
@@ -160,6 +160,7 @@ mod tests {
                 endpoint: Some(Endpoint::default().into()),
                 ..Default::default()
             };
+
             assert_eq!(is_dirty(&service, &task, Some(&node)), expected, "{what}");
         }
     }

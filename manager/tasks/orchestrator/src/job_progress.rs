@@ -22,7 +22,7 @@ pub(super) enum CompletionState {
     InProgress,
     /// A task has done it.
     Done,
-    /// It failed, and the restart policy allows no more attempts.
+    /// The task failed, and the restart policy allows no more attempts.
     GivenUp,
 }
 

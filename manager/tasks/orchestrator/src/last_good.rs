@@ -361,7 +361,8 @@ impl<'a> SlotState<'a> {
             && !image_updates::may_have_migrated(self.tables, self.service)
     }
 
-    /// The same for a global service on a node that has come back.
+    /// Returns whether a global service gets a task of its last good spec on a node that has come
+    /// back.
     fn must_return_with_node(&self, good: &LastGood<'_>) -> bool {
         let is_later = |task: &&Arc<Task>| {
             creation_time(task) > creation_time(good.task) && !good.includes(task)

@@ -1,4 +1,4 @@
-//! What the state of a node means for its tasks.
+//! Rules for how the state of a node affects its tasks.
 
 use skep_objects::{
     node::{is_down, is_drained},

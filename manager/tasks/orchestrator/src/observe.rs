@@ -101,12 +101,14 @@ impl ReconcileState {
         let (old, new) = (change.old.as_deref(), change.new.as_deref());
         let Some(task) = new.or(old) else { return };
         let id = TaskId(change.id);
+
         if new.is_some_and(is_deletable) {
             self.deletable.insert(id);
         }
         if !old.is_some_and(is_leaving) {
             self.time_leaving(task, now);
         }
+
         let Ok(service) = task.service_id.parse::<ServiceId>() else { return };
         let Some(known) = self.services.get_mut(&service) else {
             if new.is_some() {
@@ -116,6 +118,7 @@ impl ReconcileState {
         };
         let Some(slot) = known.slot_of(task) else { return };
         let at = SlotId { service, slot };
+
         if let Some(task) = new {
             self.moves.observe_task(at, task, now);
         }
@@ -126,6 +129,7 @@ impl ReconcileState {
             update.task_changed(id, event, now);
             self.due_updates.insert(service);
         }
+
         if self.counts(known_is_job(self.services.get(&service)), at, old, new) {
             self.touched.insert(at);
         }

@@ -1,4 +1,4 @@
-//! What would happen to a service's tasks with another spec. Applies the orchestrator's rules
+//! Predicts what another spec would do to a service's tasks. Applies the orchestrator's rules
 //! without writing anything.
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
@@ -26,12 +26,12 @@ use super::{
     unix_micros::UnixMicros,
 };
 
-/// What would happen to a slot.
+/// The predicted change of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotChange {
     /// Its task stays.
     Keep,
-    /// It gets its first task.
+    /// The slot gets its first task.
     Create,
     /// Its task is replaced.
     Replace,
@@ -55,6 +55,7 @@ pub fn predict(tables: &Tables, service: &Service) -> Vec<PredictedSlot> {
     if is_scheduled(service) {
         return Vec::new();
     }
+
     let mut slots = by_slot(tables, service);
     let mut all = Vec::new();
     match service.spec.as_ref().and_then(|spec| spec.mode.as_ref()) {
@@ -79,6 +80,7 @@ pub fn predict(tables: &Tables, service: &Service) -> Vec<PredictedSlot> {
         }
         None => {}
     }
+
     all.sort_by_key(|predicted| predicted.slot);
     all
 }
@@ -128,7 +130,7 @@ pub struct Crashes<'t> {
     pub count: usize,
     /// When the last one ended.
     pub last_at: SystemTime,
-    /// That task, unless the history has deleted it.
+    /// The task that crashed last, unless it has been pruned from the task history.
     pub last: Option<&'t Task>,
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn record_replaced(
                 && tasks_of(tx, old).all(|task| !is_wanted(task) || has_spec_of(tx, old, task))
         }
         UpdatePhase::Completed => !is_recorded(tx, old),
-        // It must also exclude the spec that was given up.
+        // Always record after a rollback: the record must also exclude the abandoned spec.
         UpdatePhase::RolledBack => true,
         _ => false,
     };

@@ -133,9 +133,10 @@ impl TrackedService {
 }
 
 impl ReconcileState {
-    /// The initial state: all services are dirty, and tasks without a service are orphans.
+    /// Builds the initial state: all services are dirty, and tasks without a service are orphans.
     pub(super) fn of(tables: &Tables, now: UnixMicros) -> ReconcileState {
         let mut state = ReconcileState::default();
+
         for node in tables.all::<Node>() {
             if let Ok(id) = node.id.parse() {
                 state.moves.observe_node(id, Some(node), now);
@@ -143,11 +144,13 @@ impl ReconcileState {
         }
         let fit = tables.all::<Node>().filter(|node| !is_unavailable(Some(node)));
         state.available_nodes = fit.filter_map(|node| node.id.parse().ok()).collect();
+
         for service in tables.all::<Service>() {
             let Ok(id) = service.id.parse() else { continue };
             state.services.insert(id, TrackedService::of(service));
             state.dirty.insert(id);
         }
+
         for task in tables.all::<Task>() {
             if is_deletable(task) {
                 state.deletable.extend(id(task));
@@ -163,6 +166,7 @@ impl ReconcileState {
                 None => state.orphan_tasks.extend(id(task)),
             }
         }
+
         state
     }
 

@@ -50,6 +50,8 @@ pub(super) fn scale(
             held.push((*slot, holders));
         }
     }
+
+    // Fill the missing slots. A sticky service prefers the slots that it had before.
     let missing = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(held.len());
     let taken: Vec<u64> = held.iter().map(|(slot, _)| *slot).collect();
     let is_sticky = is_sticky(tables, service);
@@ -58,6 +60,8 @@ pub(super) fn scale(
     } else {
         lowest_free(&taken, missing)
     };
+
+    // Clear the dead slots that are not filled again.
     let leave = |tasks: &[&Arc<Task>]| {
         tasks.iter().any(|task| task.desired_state < TaskState::Remove as i32)
     };
@@ -67,6 +71,8 @@ pub(super) fn scale(
         .filter(|(slot, tasks)| !filled(slot) && leave(tasks))
         .map(|(slot, _)| *slot)
         .collect();
+
+    // When scaling down, vacate the slots at the end of the order.
     let mut keep = taken;
     if missing == 0 && (held.len() as u64) > replicas {
         if !is_sticky {
@@ -77,6 +83,7 @@ pub(super) fn scale(
         let kept = usize::try_from(replicas).unwrap_or(usize::MAX);
         vacate.extend(keep.split_off(kept.min(keep.len())));
     }
+
     let slots = |slots: Vec<u64>| slots.into_iter().map(Slot::Number).collect();
     Scale { fill: slots(fill), vacate: slots(vacate), keep: slots(keep) }
 }

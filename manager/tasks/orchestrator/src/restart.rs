@@ -66,7 +66,7 @@ pub enum NoRestartReason {
     PolicyNone,
     /// The task has completed.
     Done,
-    /// It was restarted as often as its policy allows.
+    /// The task was restarted as often as its policy allows.
     AttemptsUsedUp(u64),
 }
 

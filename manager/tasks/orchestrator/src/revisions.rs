@@ -31,8 +31,9 @@ use crate::{
 /// The revisions of a service, with the current one.
 const REVISIONS_MAX: usize = 10;
 
-/// Of a larger spec only the number is kept. A transaction holds the service with two specs, a new
-/// revision and a removed one.
+/// The largest spec that is stored in a revision. For a larger one only the revision number is
+/// kept, because one transaction must hold the service with two specs, a new revision and a removed
+/// one.
 pub const REVISION_BYTES_MAX: usize = 64 << 10;
 
 /// The revisions of a service, the current one first, with the specs that a rollback would set.

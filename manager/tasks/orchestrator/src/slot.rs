@@ -59,7 +59,7 @@ pub(super) struct SlotState<'a> {
     pub now: Timestamp,
 }
 
-/// What to do about a slot.
+/// The result of reconciling one slot.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Decision {
     pub changes: Vec<Change>,
@@ -303,7 +303,7 @@ impl<'a> SlotState<'a> {
             decision.desire(task, TaskState::Shutdown);
         }
         let now = UnixMicros::from(self.now);
-        // It failed during its restart delay. Its replacement must not start any sooner.
+        // The task failed during its restart delay. Its replacement must not start any sooner.
         if (newest.desired_state == TaskState::Ready as i32 || predecessor(newest).is_some())
             && let Start::At(due) = start(newest, &self.others(newest), self.tables, now, started)
         {

@@ -65,6 +65,7 @@ impl<'a> SlotState<'a> {
         decision: &mut Decision,
     ) {
         decision.in_progress = true;
+
         let is_successor = predecessor(new).is_some();
         let old: Vec<_> = present.iter().filter(|task| task.id != new.id).collect();
         let may_stop = match old.last() {
@@ -78,13 +79,16 @@ impl<'a> SlotState<'a> {
         if !may_stop {
             return;
         }
+
         if is_successor && !old.is_empty() && self.has_failed_update(new) {
             return decision.desire(new, TaskState::Shutdown);
         }
+
         old.into_iter().for_each(|old| decision.desire(old, TaskState::Shutdown));
         if is_being_prepared(new) {
             return;
         }
+
         decision.desire(new, TaskState::Ready);
         if is_successor {
             decision.changes.extend(id(new).map(|id| Change::Label(id, REPLACES_LABEL, None)));

@@ -56,6 +56,7 @@ pub fn new_task(
     };
     let job_iteration = service.job_status.as_ref().and_then(|status| status.job_iteration);
     let desired = if is_job(service) { TaskState::Complete } else { TaskState::Running };
+
     Task {
         id: TaskId::random(rng).to_string(),
         spec: spec.task.clone(),

@@ -1,5 +1,5 @@
-//! What the relay does with each call. The gateway authorizes; a session exists only after it has
-//! let one be opened.
+//! The relay's handling of each dispatcher call. The gateway does the authorization: a session
+//! exists only after the gateway has allowed it to be opened.
 
 use std::{
     convert::Infallible,
@@ -43,7 +43,7 @@ impl Service<Request<Body>> for Relay {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        // What a manager forwards has passed its own relay.
+        // A call that a manager forwards has already passed that manager's relay.
         let worker = request.extensions().get::<Caller>().filter(|caller| caller.is_worker());
         let Some(worker) = worker else { return self.pass(request).boxed() };
         let path = request.uri().path();

@@ -52,8 +52,8 @@ pub fn decode<T: Message + Default>(data: &[u8]) -> Option<T> {
     T::decode(rest.get(..u32::from_be_bytes(*length) as usize)?).ok()
 }
 
-/// The same request body. `seen` gets its first message before the reader does, which must limit
-/// its size.
+/// Wraps a request body, and passes its first message to `seen` before the reader gets it. The
+/// reader must limit the size of that message.
 pub fn inspect<T: Message + Default>(
     body: Body,
     seen: impl FnOnce(Option<T>) + Send + 'static,
@@ -71,8 +71,8 @@ pub fn inspect<T: Message + Default>(
     }))
 }
 
-/// The same response body with `change` applied to each message. One that cannot be decoded stays
-/// as it is.
+/// Wraps a response body, and applies `change` to each message. A message that cannot be decoded is
+/// passed on unchanged.
 pub fn rewrite<T: Message + Default>(body: Body, change: impl Fn(&mut T) + Send + 'static) -> Body {
     let mut pending = BytesMut::new();
     Body::new(body.map_frame(move |frame| {

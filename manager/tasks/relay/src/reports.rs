@@ -47,7 +47,8 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// What the next leader must be told; `None` if that is not known.
+    /// Returns the reported statuses that the store lacks, which the next leader must be sent.
+    /// Returns `None` if the reports have a gap.
     pub fn missing_from(&self, tables: &Tables) -> Option<Vec<TaskStatusUpdate>> {
         let missing = self.by_task.iter().filter(|(id, report)| {
             tables.get::<Task>(id).is_none_or(|task| is_new_status(task, &report.status))

@@ -9,7 +9,7 @@ use skep_proto::ids::SessionId;
 
 use crate::reports::Reports;
 
-/// What is needed to resume a session.
+/// The state that the relay needs to resume a worker's session.
 pub struct Session {
     pub worker: Caller,
     /// Known once the worker has asked for its assignments.

@@ -57,6 +57,7 @@ impl Swarm {
             let node = Node { id: id.into(), ..Default::default() };
             store.update(|tx| tx.create(node)).await.unwrap();
         }
+
         let group = Arc::new(TestGroup::of(&["manager"]));
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
@@ -67,6 +68,7 @@ impl Swarm {
             seed: 1,
             metrics: Default::default(),
         });
+
         let mut routes = Routes::new(DispatcherServer::new(dispatcher.clone()));
         if leaders == Leaders::Skep {
             routes = routes.add_service(SessionsServer::new(dispatcher.clone()));
@@ -77,11 +79,13 @@ impl Swarm {
             seen.lock().extend(request.uri().path().rsplit('/').next().map(str::to_owned));
             request
         }));
+
         let own = OwnManager { node_id: "manager".into(), listen: ([0, 0, 0, 0], 2377).into() };
         let relay = Relay::new(own, gateway.clone(), store.clone(), CancellationToken::new());
         relay.set_term(Term { number: 1, is_own: false });
         let (running, of) = (relay.clone(), group.clone());
         tokio::spawn(async move { running.run(&*of, gateway).await });
+
         let leading = tokio::spawn(skep_dispatcher::run(dispatcher.clone()));
         let swarm = Swarm { relay, store, group, dispatcher, leading, calls, _solo: solo };
         swarm.assign("t").await;

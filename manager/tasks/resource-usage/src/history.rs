@@ -43,7 +43,8 @@ impl History {
                 history.add(now, HashMap::new());
                 continue;
             }
-            // It reads every task. After a failure a point is missing.
+            // Summing reads every task, so it runs on a blocking thread. If it fails, the history
+            // lacks one point.
             let view = store.view();
             let _ =
                 skep_host::spawn_blocking(move || history.add(now, sums(&view, &samples))).await;

@@ -1,4 +1,4 @@
-//! What tasks use, in the memory of each manager.
+//! Keeps the resource usage of tasks in the memory of each manager.
 //!
 //! Nodes send their samples to all managers, so that any of them answers and a new leader has data
 //! at once. `reports` keeps the last report of each node, [`totals`] adds them up, `history`

@@ -195,12 +195,13 @@ impl Samples {
         self.0.get(reporter(node)).map(|report| &**report)
     }
 
-    /// What the daemon of a node says about its machine.
+    /// Returns the latest report of a node's daemon about its machine.
     pub fn of_machine(&self, node: &Node) -> Option<&MachineReport> {
         self.of_node(node)?.machine.as_ref()
     }
 
-    /// What a task uses. A node whose engine is silent only repeats its last samples.
+    /// Returns the resource usage of a task. Samples from a node whose engine is silent are
+    /// ignored, because that node only repeats its last ones.
     pub fn of_task(&self, tables: &Tables, task: &Task) -> Option<ResourceUsage> {
         let report = self.of_node(tables.get_text::<Node>(&task.node_id)?)?;
         let tasks = if report.engine_silent_seconds > 0 { &[][..] } else { &report.tasks };

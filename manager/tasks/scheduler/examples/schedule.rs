@@ -71,6 +71,7 @@ fn task(number: usize) -> Task {
         }
         _ => {}
     }
+
     Task {
         id: format!("task{number:06}"),
         service_id: format!("service{service:02}"),
@@ -136,6 +137,7 @@ async fn stored(nodes: usize, tasks: &[Task]) -> Duration {
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+
     println!("deciding alone\n   tasks   nodes   taken in    decided   each task       both");
     for (count, nodes) in [
         (1_000, 10),
@@ -158,6 +160,7 @@ fn main() {
             (taken_in + decided).as_secs_f64() * 1e3,
         );
     }
+
     println!("\nwith the store\n   tasks   nodes        all   each task");
     for (count, nodes) in [(10_000, 10), (10_000, 1_000), (100_000, 1_000)] {
         let tasks: Vec<Task> = (0..count).map(task).collect();

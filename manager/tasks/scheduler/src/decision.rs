@@ -54,7 +54,7 @@ pub enum Decision {
 /// The result of a decision that was still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was written.
+    /// The decision was written to the store.
     Written,
     /// The task was pinned to another node instead, which has its data.
     Pinned,
@@ -86,14 +86,16 @@ impl Decision {
         }
     }
 
-    /// Writes it, if it still holds.
+    /// Writes the decision to the store, unless it has become stale.
     pub fn write(&self, tx: &mut Tx) -> Result<Outcome, WriteError> {
         let id = self.task();
         let stale = || WriteError::Stale(id);
         let task = tx.get::<Task>(&id).filter(|task| is_pending(task)).ok_or_else(stale)?;
         let timestamp = Some(tx.now());
+
         match self {
             Decision::Assign { node, node_version, claimed, volumes, preassigned, .. } => {
+                // The task and the node must still be as they were when the decision was made.
                 let given = task.node_id == node.as_str();
                 if !is_wanted(task) || given != *preassigned || (!given && !task.node_id.is_empty())
                 {
@@ -108,6 +110,8 @@ impl Decision {
                 {
                     return Err(stale());
                 }
+
+                // The task may still have to wait, or be pinned to the node that has its data.
                 let task = task.clone();
                 if let Some(reason) = blocked::reason(tx, &task) {
                     explain_wait(tx, id, &reason)?;
@@ -117,6 +121,7 @@ impl Decision {
                 if outcome != Outcome::Written {
                     return Ok(outcome);
                 }
+
                 claim::request(tx, &task, *node, volumes)?;
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 let log_driver =

@@ -30,15 +30,15 @@ pub enum Filter {
     Platform,
     /// Its engine knows the fields of the task.
     EngineVersion,
-    /// It gets the image, if the managers keep that.
+    /// The node can pull the image, if that is stored on the managers.
     SwarmImage,
     /// The task's ports are free on the node.
     HostPorts,
-    /// It runs fewer tasks of the service than it may.
+    /// The node runs fewer tasks of the service than the limit per node.
     MaxReplicas,
     /// The node can mount the cluster volumes.
     Volumes,
-    /// It has an address in the ingress network, if the task publishes ports there.
+    /// The node has an address in the ingress network, if the task publishes ports there.
     Ingress,
     /// Other tasks and nodes leave it the cluster volumes. This is last, because the orchestrator
     /// stops the old task of a slot when the new one fails only here.
@@ -122,7 +122,8 @@ impl Filter {
         }
     }
 
-    /// Whether the node passes. `of_service` counts the active tasks of the service on it.
+    /// Returns whether the node passes this filter. `of_service` is the number of active tasks of
+    /// the service on the node.
     pub fn passes(
         self,
         requirements: &Requirements,

@@ -97,10 +97,12 @@ impl NodeInfo {
         if !self.tasks.remove(task) {
             return;
         }
+
         self.free_nano_cpus =
             self.free_nano_cpus.saturating_add(usage.spec.requirements.reservation.nano_cpus);
         self.free_memory_bytes =
             self.free_memory_bytes.saturating_add(usage.spec.requirements.reservation.memory_bytes);
+
         if !usage.claimed.is_empty() {
             self.free_generic =
                 reported(&self.object).map(|r| GenericPool::of(&r.generic)).unwrap_or_default();
@@ -108,6 +110,7 @@ impl NodeInfo {
                 self.free_generic.take(&other.claimed);
             }
         }
+
         for port in &usage.spec.requirements.ports {
             if let Some(count) = self.ports.get_mut(port) {
                 *count -= 1;
@@ -116,6 +119,7 @@ impl NodeInfo {
                 }
             }
         }
+
         self.active -= u32::from(usage.active);
     }
 

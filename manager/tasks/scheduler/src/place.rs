@@ -227,7 +227,8 @@ impl SchedulerState {
         }
     }
 
-    /// Asks the nodes of preassigned tasks.
+    /// Assigns each due preassigned task to its node if that passes the filters, or reports why the
+    /// task waits.
     fn confirm_preassigned(&mut self, out: &mut Vec<Decision>) {
         for task in std::mem::take(&mut self.due) {
             let shared =
@@ -237,12 +238,14 @@ impl SchedulerState {
             else {
                 continue;
             };
+
             let mut wait = |text: String| {
                 if *status_text != text {
                     status_text.clone_from(&text);
                     out.push(Decision::Wait { task, text: Arc::from(text) });
                 }
             };
+
             let found =
                 self.nodes.index_of(node).and_then(|index| Some((index, self.nodes.get(index)?)));
             let Some((index, info)) = found else {
@@ -251,6 +254,8 @@ impl SchedulerState {
                 }
                 continue;
             };
+
+            // Run the filters. A task that replaces one on this node may use that task's resources.
             let (spec, node_id, is_pinned) = (spec.clone(), *node, *is_pinned);
             let counts = spec.service.and_then(|service| self.services.get(&service));
             let of_service = counts.and_then(|c| c.get(&index)).copied().unwrap_or(0);
@@ -263,6 +268,7 @@ impl SchedulerState {
                     first_failure(&spec.requirements, info, of_service, volumes, static_failure)
                 }
             };
+
             match verdict {
                 Some(filter) if is_pinned => wait(format!(
                     "waiting for node {}, which has its data ({})",
@@ -295,7 +301,7 @@ struct Placement<'a> {
     changed_nodes: Option<&'a mut HashSet<NodeIndex>>,
     /// Tasks of the group's service on each node.
     counts: ServiceCounts,
-    /// Of these, the tasks that have a successor.
+    /// The number of tasks in `counts` that have a successor, on each node.
     replaced: ServiceCounts,
     /// The number of tasks that this turn may still place.
     room: usize,
@@ -390,7 +396,7 @@ impl Placement<'_> {
     }
 }
 
-/// What a suitable node has for a task.
+/// The resources and volumes that a suitable node would give to a task.
 struct Offer {
     node: NodeId,
     node_version: u64,

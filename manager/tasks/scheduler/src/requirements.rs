@@ -1,4 +1,4 @@
-//! What a task requires of its node, extracted once for all tasks of a spec.
+//! The requirements of a task for its node, extracted once for all tasks of a spec.
 
 use skep_objects::{
     cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, swarm_images::Name,
@@ -42,7 +42,7 @@ impl GroupKey {
     }
 }
 
-/// What the tasks of a group have in common.
+/// The properties that all tasks of a group share.
 #[derive(Debug)]
 pub struct GroupSpec {
     /// The group.

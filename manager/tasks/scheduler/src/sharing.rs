@@ -83,7 +83,7 @@ impl SchedulerState {
         let (key, Some(service)) = (spec.key, spec.service) else { return };
         let Some(old) = old else { return self.forget_predecessor(service, id) };
         let is_new = self.predecessors.entry(service).or_default().insert(id, old).is_none();
-        // It may fit where the other tasks of its group do not.
+        // With its predecessor's resources, this task may fit where the others of its group do not.
         if is_new && self.waiting.remove(&key) {
             self.ready.push_back(key);
         }

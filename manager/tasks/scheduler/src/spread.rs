@@ -114,7 +114,7 @@ impl Tree {
 /// Collects the nodes for a tree.
 #[derive(Debug, Default)]
 pub struct TreeBuilder<'a> {
-    /// Of the service, on all nodes here, whether they have room or not.
+    /// The number of the service's tasks on all nodes of this branch, including full nodes.
     tasks: u32,
     ranks: Vec<Reverse<Rank>>,
     branches: BTreeMap<&'a str, TreeBuilder<'a>>,

@@ -44,7 +44,7 @@ pub(super) enum TrackedTask {
         /// The place in the queue.
         slot: u64,
     },
-    /// It waits for the node that it came with, or is pinned to.
+    /// The task waits for the node that it was created with, or is pinned to.
     Preassigned {
         /// The group.
         spec: Arc<GroupSpec>,
@@ -255,7 +255,7 @@ impl SchedulerState {
         match self.tasks.get(&id) {
             Some(TrackedTask::Preassigned { node, .. }) if required == Some(*node) => return,
             Some(TrackedTask::Queued { .. }) if required.is_none() => return,
-            // It was pinned or released.
+            // The task was pinned or unpinned, so it is tracked anew.
             Some(_) => self.forget(id),
             None => {}
         }
@@ -293,7 +293,7 @@ impl SchedulerState {
 
     /// A task that has its node already.
     fn put_running(&mut self, id: TaskId, task: &Task) {
-        // It may have been queued.
+        // The task may still be in a queue.
         self.forget(id);
         let Ok(node_id) = task.node_id.parse() else { return };
         let Some(node) = self.nodes.index_of(&node_id) else { return };
@@ -347,6 +347,7 @@ impl SchedulerState {
         if let Some(service) = known.spec().service {
             self.forget_predecessor(service, id);
         }
+
         match known {
             TrackedTask::Assigned(Assignment { node, usage, .. }) => {
                 let tasks = &self.tasks;
@@ -375,6 +376,7 @@ impl SchedulerState {
                 }
             }
         }
+
         self.leave_group(key);
     }
 

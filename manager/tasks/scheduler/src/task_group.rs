@@ -19,13 +19,13 @@ use super::{
 /// The tasks of one service and spec version, or one task that stands alone.
 #[derive(Debug)]
 pub struct TaskGroup {
-    /// What the tasks have in common.
+    /// The properties that the tasks share.
     pub spec: Arc<GroupSpec>,
     /// How many tasks are known of it, placed or not.
     pub members: u32,
     /// The tasks without a node, by slot.
     pub queue: BTreeSet<(u64, TaskId)>,
-    /// Of these, tasks that have a planned node: they go there if it is suitable.
+    /// The tasks in `queue` that have a planned node. They go there if that node is suitable.
     pub planned: BTreeMap<(u64, TaskId), NodeId>,
     /// Waiting tasks that need a status text. Some may have a node by now.
     pub without_status: VecDeque<TaskId>,

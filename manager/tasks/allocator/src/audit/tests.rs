@@ -195,7 +195,7 @@ async fn a_cluster_as_it_should_be_has_no_findings() {
 }
 
 #[tokio::test]
-async fn an_address_is_one_owners_and_in_its_network() {
+async fn duplicate_and_out_of_subnet_addresses_are_reported() {
     let task_on =
         |address| task("other", TaskState::Ready, "busy", vec![attachment(own(), &[address])]);
     for (address, expected) in [
@@ -234,6 +234,7 @@ async fn an_address_is_one_owners_and_in_its_network() {
     ] {
         assert_eq!(found(|c| c.tasks.push(task_on(address))).await, expected, "{address}");
     }
+
     let outside =
         found(|c| c.networks[1].ipam.as_mut().unwrap().configs[0].gateway = "10.2.0.1".into());
     assert_eq!(
@@ -241,6 +242,7 @@ async fn an_address_is_one_owners_and_in_its_network() {
         "address-outside-subnets [own]: network own: the gateway holds address 10.2.0.1, which is in none of its \
          subnets; remove the network and create it again"
     );
+
     let reserved = found(|c| {
         let config = &mut c.networks[1].ipam.as_mut().unwrap().configs[0];
         let reserved = [("a", "10.1.0.1"), ("b", "10.1.0.200"), ("c", "10.1.0.4")];
@@ -254,7 +256,7 @@ async fn an_address_is_one_owners_and_in_its_network() {
 }
 
 #[tokio::test]
-async fn subnets_vxlan_ids_and_ports_are_one_owners() {
+async fn overlapping_subnets_and_duplicate_vxlan_ids_and_ports_are_reported() {
     for (other, expected) in [
         (network("other", "10.2.0.0/24", "10.2.0.1", "4098"), ""),
         (
@@ -276,12 +278,14 @@ async fn subnets_vxlan_ids_and_ports_are_one_owners() {
     ] {
         assert_eq!(found(|c| c.networks.push(other)).await, expected);
     }
+
     let inner = found(|c| {
         c.networks.push(network("wide", "10.0.0.0/8", "10.9.0.1", "4098"));
         c.networks.push(network("far", "10.7.0.0/16", "10.7.0.1", "4099"));
     });
     let inner = inner.await;
     assert_eq!(inner.lines().count(), 3, "each of the others lies in the wide one: {inner}");
+
     let port = found(|c| {
         let mut other = service("other", &[], &[8080, 8081], &[("ingress", "10.0.0.9/24")]);
         other.endpoint.as_mut().unwrap().ports[1].protocol = 1;

@@ -15,7 +15,8 @@ use super::{
 
 /// The smallest blocks: with a gateway and an address for a task.
 const SUBNET_PREFIX_MAX_V4: u8 = 30;
-/// The same for IPv6, where the first address is not allocated either.
+/// The prefix length of the smallest IPv6 subnet. It holds a gateway and one task, besides the
+/// first address, which is never allocated.
 const SUBNET_PREFIX_MAX_V6: u8 = 126;
 
 /// Prefix length of the largest ingress network that a new cluster gets: 65,534 addresses. Each
@@ -247,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn pools_hold_whole_blocks_and_are_apart() {
+    fn pools_must_fit_a_subnet_and_must_not_overlap() {
         for (texts, size, expected) in [
             ("", 0, "10.0.0.0/8 in /24"),
             ("10.1.2.3/16 10.3.0.0/16", 26, "10.1.0.0/16 10.3.0.0/16 in /26"),
@@ -290,6 +291,7 @@ mod tests {
             };
             assert_eq!(text, expected, "{texts} {size}");
         }
+
         assert_eq!(DefaultPools::new(Vec::new(), 24), Err(PoolsError::Empty));
     }
 

@@ -167,22 +167,24 @@ fn gateways_ranges_and_reserved_addresses_lie_in_their_subnet() {
         assert_eq!(add(&mut ipam, "n", &[asked]), expected, "{asked}");
         let refused = expected.starts_with("network");
         assert_eq!(ipam.networks().count(), usize::from(!refused));
-        // What was refused left nothing behind.
+        // A refused request leaves no subnet allocated.
         let again = if refused { "10.0.0.0/24>10.0.0.1" } else { "network n has its subnets" };
         assert!(add(&mut ipam, "n", &[]).starts_with(again), "{asked}");
     }
 }
 
 #[test]
-fn addresses_are_given_in_order_and_those_that_become_free_rest() {
+fn addresses_are_allocated_in_order_and_freed_ones_are_reused_last() {
     let mut ipam = ipam("", 0);
     add(&mut ipam, "n", &["10.1.0.0/29!10.1.0.3"]);
     let n = id("n");
     let mut next = |owner: &str| text(ipam.assign(&n, task(owner), None));
     assert_eq!([next("a"), next("b")].join(" "), "10.1.0.2/29 10.1.0.4/29");
+
     assert!(!ipam.release(&n, task("b"), ip("10.1.0.2")), "it is not b's");
     assert!(ipam.release(&n, task("a"), ip("10.1.0.2")));
     assert!(!ipam.release(&n, task("a"), ip("10.1.0.2")), "it was free");
+
     let mut next = |owner: &str| text(ipam.assign(&n, task(owner), None));
     assert_eq!([next("c"), next("d"), next("e")].join(" "), "10.1.0.5/29 10.1.0.6/29 10.1.0.2/29");
     assert_eq!(
@@ -190,6 +192,7 @@ fn addresses_are_given_in_order_and_those_that_become_free_rest() {
         "network n: all 6 addresses of 10.1.0.0/29 are in use; remove tasks or services from the network, or create one \
          with a larger subnet"
     );
+
     let held: Vec<_> = ipam.held(&n).map(|(address, owner)| format!("{address} {owner}")).collect();
     assert_eq!(
         held,
@@ -202,6 +205,7 @@ fn addresses_are_given_in_order_and_those_that_become_free_rest() {
             "10.1.0.6 task d",
         ]
     );
+
     ipam.remove_network(&n);
     assert_eq!(ipam.held(&n).count(), 0);
     assert_eq!(ipam.usage(&n), []);
@@ -260,7 +264,7 @@ fn a_given_address_is_held_by_one_owner() {
     assert_eq!(ipam.owner(&n, ip("10.3.9.6")), None);
     let usage = |usage: SubnetUsage| (usage.total, usage.used, usage.free);
     let usages: Vec<_> = ipam.usage(&n).into_iter().map(usage).collect();
-    // Of the first subnet, only what lies in the range counts.
+    // In the first subnet, only addresses inside the allocation range count.
     assert_eq!(usages, [(256, 1, 255), (65_534, 2, 65_532)]);
 }
 
@@ -353,7 +357,7 @@ fn memory_follows_what_is_used() {
     assert_eq!(ipam.usage(&n)[0].free, (1 << 112) - 5);
 }
 
-/// What a network is in the model: addresses of one subnet after the other, in a plain map.
+/// A simple reference model of a network: its subnets in order, each with a plain map of addresses.
 struct Model {
     subnets: Vec<ModelSubnet>,
 }
@@ -465,13 +469,14 @@ fn model(requests: &[SubnetRequest], subnets: &[Subnet]) -> Model {
     Model { subnets: subnets.collect() }
 }
 
-/// RangeSet the steps on both and compares after each.
+/// Runs the steps on both the allocator and the model, and compares them after each step.
 fn compare(shape: usize, steps: Vec<Step>) -> Result<(), TestCaseError> {
     let mut requests: Vec<_> = SHAPES[shape].iter().map(|text| request(text)).collect();
     let mut ipam = ipam("10.9.0.0/16", 28);
     let n = id("n");
     let subnets = ipam.add_network(n, &requests).unwrap();
     let mut model = model(&requests, &subnets);
+
     for step in steps {
         match step {
             Step::Assign { owner: number, family } => {
@@ -560,6 +565,8 @@ fn compare(shape: usize, steps: Vec<Step>) -> Result<(), TestCaseError> {
                 }
             }
         }
+
+        // Both must agree on the owners of addresses, and on the usage of each subnet.
         let held: BTreeMap<_, _> = ipam.held(&n).collect();
         let expected = model.subnets.iter().flat_map(|subnet| subnet.held.clone());
         prop_assert_eq!(held, expected.collect());
@@ -570,6 +577,8 @@ fn compare(shape: usize, steps: Vec<Step>) -> Result<(), TestCaseError> {
             prop_assert_eq!(usage.free, usage.total - usage.used);
         }
     }
+
+    // Releasing everything must leave no address of the cluster allocated.
     for (address, owner) in in_use(&model) {
         prop_assert!(ipam.release(&n, owner, address));
     }

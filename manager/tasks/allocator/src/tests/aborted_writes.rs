@@ -65,7 +65,7 @@ async fn what_was_given_in_vain_is_free_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_in_flight_when_leadership_is_lost_is_given_again_only_if_it_was_not_written() {
+async fn losing_leadership_during_writes_allocates_no_address_twice() {
     let mut running = Running::begin().await;
     running.settle().await;
     for round in 0..20 {
@@ -76,16 +76,19 @@ async fn what_is_in_flight_when_leadership_is_lost_is_given_again_only_if_it_was
             tokio::spawn(
                 async move { store.batch(tasks, |tx, task| create(tx, &cache, task)).await },
             );
+
         tokio::task::yield_now().await;
         running.solo = None;
         running.solo = Some(lead_alone(&running.store));
         writing.await.unwrap();
+
         let ended: Vec<TaskId> = {
             let view = running.store.view();
             view.all::<Task>().step_by(2).map(|task| task.id.parse().unwrap()).collect()
         };
         running.store.batch(ended, |tx, id| tx.remove::<Task>(&id)).await;
         running.settle().await;
+
         let view = running.store.view();
         let mut held: Vec<_> =
             view.all::<Task>().flat_map(|task| task.networks[0].addresses.clone()).collect();

@@ -1,4 +1,4 @@
-//! Who is woken by what, without a store.
+//! Tests which changes wake which blocked objects, without a store.
 
 use std::collections::BTreeSet;
 

@@ -101,7 +101,7 @@ impl History {
         let store = self.store.clone();
         tokio::spawn(async move {
             match store.update(change).await {
-                // What it was decided on is gone by now, or the log did not take it.
+                // A write may fail: its objects may be gone by now, or the log may refuse it.
                 Ok(()) | Err(UpdateError::Aborted(_) | UpdateError::Refused(_)) => {}
                 Err(UpdateError::Unknown) => {}
             }
@@ -201,6 +201,8 @@ impl History {
         if let Some(change) = change {
             self.write(change).await;
         }
+
+        // Let the allocator and the log advance by a random amount.
         for _ in 0..self.rng.random_range(0..3) {
             tokio::task::yield_now().await;
         }
@@ -502,7 +504,7 @@ impl History {
     }
 }
 
-/// What was given to whom.
+/// Lists the allocations of all tasks, services, nodes and networks, one line each.
 fn given(tables: &Tables) -> Vec<String> {
     let tasks = tables.all::<Task>().map(|task| {
         let state = task.status.as_ref().map_or(0, |status| status.state);

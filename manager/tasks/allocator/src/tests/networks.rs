@@ -1,4 +1,4 @@
-//! What networks are given, in the shapes that a stock manager (Docker 20.10) gives them.
+//! Tests that networks are allocated in the same form as by a stock manager (Docker 20.10).
 
 use skep_proto::swarmkit::{IpamConfig, IpamOptions, ipam_config::AddressFamily};
 

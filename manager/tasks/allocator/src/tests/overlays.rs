@@ -8,6 +8,7 @@ async fn a_task_has_an_address_in_each_of_its_networks() {
     running.put(sized("both", &["10.9.0.0/24", "fd00::/64"])).await;
     running.put(service("web", publishing(&[80]))).await;
     running.settle().await;
+
     let mut named = task("named", "", &["span"]);
     let named_spec = named.spec.as_mut().unwrap();
     named_spec.networks[0].addresses = vec!["10.0.1.77".into()];
@@ -23,6 +24,7 @@ async fn a_task_has_an_address_in_each_of_its_networks() {
         ])
         .await;
     running.until_pending(4).await;
+
     let view = running.store.view();
     for (id, expected) in [
         ("a-1", "n-ingress 10.0.0.3/24, n-span 10.0.1.2/24"),
@@ -32,6 +34,7 @@ async fn a_task_has_an_address_in_each_of_its_networks() {
     ] {
         assert_eq!(addresses(&view, id), expected);
     }
+
     let of_task = running.task("named").networks.remove(0);
     assert_eq!(of_task.aliases, ["db"]);
     let stored = view.get_text::<Network>("n-span").unwrap();

@@ -111,7 +111,7 @@ fn a_service_that_names_its_ports_has_them_from_the_start() {
         assert_eq!(endpoint::has_ports(&made), has, "{ports:?}");
     }
     assert_eq!(with_static_ports(service("plain", None)).endpoint, None);
-    // What an earlier endpoint held beside its ports stays.
+    // Changing the ports keeps the other fields of the existing endpoint.
     let mut moved = with_static_ports(service("web", publishing(&[8080])));
     let addresses = vec![Default::default()];
     moved.endpoint.as_mut().unwrap().virtual_ips = addresses.clone();

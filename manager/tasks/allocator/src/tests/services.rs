@@ -58,7 +58,7 @@ async fn an_update_gives_and_takes_only_what_changes() {
         ),
         (&["back"], &[], ResolutionMode::Vip, "n-back 10.0.2.2/24"),
         (&["back"], &[], ResolutionMode::Dnsrr, ""),
-        // What was free rests: the next ones come first.
+        // Freed addresses are not reused at once: unused ones are allocated first.
         (&["back", "span"], &[], ResolutionMode::Vip, "n-back 10.0.2.3/24, n-span 10.0.1.3/24"),
         (&["span"], &[], ResolutionMode::Vip, "n-span 10.0.1.3/24"),
         (&[], &[], ResolutionMode::Vip, ""),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use skep_objects::clones::Machine;
 
-/// What is known about a claim and its node.
+/// The facts about a machine's claim to a node identity, and about that node.
 pub struct Facts {
     /// The machine that claims the identity.
     pub claimant: Machine,

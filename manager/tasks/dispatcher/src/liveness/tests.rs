@@ -24,7 +24,7 @@ fn sweep(liveness: &mut Liveness, now: Duration) -> Vec<Expired> {
     liveness.sweep(now, &LostNodeLimits::default())
 }
 
-/// What a sweep says of a node that is lost at once.
+/// Returns the events that a sweep reports for a node that is declared down without being held.
 fn lost(name: &str, session_name: Option<&str>) -> [Expired; 2] {
     let (node, registered) = (node(name), session_name.is_some());
     [

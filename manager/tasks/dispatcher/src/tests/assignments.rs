@@ -1,4 +1,4 @@
-//! What nodes are told to run, and when.
+//! Tests which assignments nodes are sent, and when.
 
 use std::{sync::Arc, time::Duration};
 
@@ -68,7 +68,7 @@ async fn a_lone_change_is_sent_at_once_and_a_wave_in_one_message() {
     assert_eq!(message.changes.len(), 100);
     assert!(start.elapsed() < Duration::from_millis(20), "{:?}", start.elapsed());
 
-    // What the node reports is not sent back to it.
+    // A status that the node reports is not sent back to it.
     let id = "t0".parse().unwrap();
     let running_state = |task: &mut Task| {
         task.status.get_or_insert_default().state = TaskState::Running.into();
@@ -107,7 +107,7 @@ async fn a_burst_costs_each_node_two_messages() {
         .map(|n| task(&format!("t{n}"), &names[n % names.len()], TaskState::Assigned));
     let created = running.store.batch(tasks, |tx, task| tx.create(task)).await;
     assert!(created.iter().all(Result::is_ok));
-    // What the first commit has for a node is sent at once.
+    // A node's tasks from the first commit are sent without delay.
     for changes in tokio::time::timeout(seconds(1), messages.join_all()).await.unwrap() {
         assert_eq!(changes.iter().sum::<usize>(), TASKS_EACH, "{changes:?}");
     }
@@ -145,12 +145,14 @@ async fn cost_of_a_change_of_a_task() {
             let sessions = chunk.iter().map(|name| running.session(name));
             assert!(futures::future::join_all(sessions).await.iter().all(Result::is_ok));
         }
+
         let leadership = running.dispatcher.leadership().unwrap();
         let queues: Vec<_> = names
             .iter()
             .map(|name| leadership.sessions.of(&name.parse().unwrap()).unwrap())
             .map(|session| session.open_queue(leadership.message_rate.waiting()))
             .collect();
+
         let events: Vec<skep_store::Event> = (0..CHANGES)
             .map(|n| {
                 let new = task(&format!("t{n}"), &names[n % nodes], TaskState::Assigned);
@@ -162,12 +164,14 @@ async fn cost_of_a_change_of_a_task() {
                 })
             })
             .collect();
+
         let start = std::time::Instant::now();
         for event in &events {
             super::super::fan_out::dispatch_event(&leadership, event);
         }
         let each = start.elapsed() / CHANGES as u32;
         println!("{nodes} sessions: {each:?} for each change");
+
         let task_change: usize = queues.iter().map(|queue| queue.take().tasks.len()).sum();
         assert_eq!(task_change, CHANGES);
     }
@@ -220,7 +224,7 @@ async fn a_single_container_waits_until_its_node_knows_its_load_balancer() {
     assert_eq!(ids(stream.next().await.unwrap().unwrap()), ["of-service"]);
     assert!(start.elapsed() < LOAD_BALANCER_SETTLE_DELAY);
 
-    // It is there a while after the node was told of its load balancer.
+    // The single container is sent a while after the node has learned of its load balancer.
     running.change("w", |node| node.attachments = vec![in_network(&network)]).await;
     assert_eq!(session.next().await.unwrap().node.unwrap().attachments.len(), 1);
     let told = Instant::now();

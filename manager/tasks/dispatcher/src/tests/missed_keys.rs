@@ -19,7 +19,7 @@ fn keys_after(rotations: u8) -> Vec<EncryptionKey> {
     times.map(key).collect()
 }
 
-/// What a stock engine keeps in memory.
+/// A model of the session and the key ring that a stock engine keeps in memory.
 #[derive(Default)]
 struct Engine {
     session_id: String,

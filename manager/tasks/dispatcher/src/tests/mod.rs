@@ -46,6 +46,7 @@ impl Running {
     pub async fn with_managers(managers: &[&str], nodes: &[(&str, State)]) -> Running {
         let store = Store::system();
         let solo = lead_alone(&store);
+
         let key = |t| EncryptionKey { lamport_time: t, ..Default::default() };
         let annotations = Some(Annotations { name: "default".into(), ..Default::default() });
         let cluster = Cluster {
@@ -55,10 +56,12 @@ impl Running {
             ..Default::default()
         };
         store.update(|tx| tx.create(cluster)).await.unwrap();
+
         let objects: Vec<Node> = nodes.iter().map(|(id, state)| node(id, *state)).collect();
         for result in store.batch(objects, |tx, node| tx.create(node)).await {
             result.unwrap();
         }
+
         let group = Arc::new(TestGroup::of(managers));
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
@@ -69,6 +72,7 @@ impl Running {
             seed: 1,
             metrics: DispatcherMetrics::default(),
         });
+
         let task = tokio::spawn(run(dispatcher.clone()));
         let running = Running { dispatcher, store, group, task, _solo: solo };
         until(|| running.dispatcher.leadership().is_ok()).await;

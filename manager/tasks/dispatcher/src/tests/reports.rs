@@ -1,4 +1,4 @@
-//! What nodes report, and what becomes of tasks of which nothing is heard.
+//! Tests the status reports of nodes, and the handling of tasks for which no report arrives.
 
 use std::time::Duration;
 

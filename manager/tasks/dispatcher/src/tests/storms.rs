@@ -1,4 +1,4 @@
-//! What waits while thousands of nodes register.
+//! Tests which work is postponed while thousands of nodes register.
 
 use futures::Stream;
 use skep_proto::swarmkit::{AssignmentsRequest, UpdateTaskStatusRequest};
@@ -44,7 +44,8 @@ async fn the_first_assignments_wait_for_the_end_of_a_storm_but_not_for_ever() {
     }
 }
 
-/// It registered, gave up a call that was answered too late, and cannot get through again.
+/// The node has registered, has abandoned a call that was answered too late, and cannot get through
+/// again.
 #[tokio::test(start_paused = true)]
 async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
     let running = large_swarm().await;

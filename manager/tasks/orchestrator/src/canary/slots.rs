@@ -40,7 +40,7 @@ pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]
     newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))
 }
 
-/// What a step changes.
+/// The changes to slots that one step of a canary update makes.
 #[derive(Debug, Default)]
 pub(crate) struct StepPlan {
     /// The slots that are canaries, or become ones, in order.
@@ -51,7 +51,7 @@ pub(crate) struct StepPlan {
     pub is_unfinished: bool,
 }
 
-/// What a slot has, in the order in which slots become canaries.
+/// The kind of task that a slot has. Slots become canaries in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Content {
     /// The new spec.

@@ -39,7 +39,8 @@ const PLAN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// When a move is tried again whose new task did not start.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// What moves. Can be rebuilt from the store, but for the pauses after failed moves.
+/// The state of task moves. It can be rebuilt from the store, except for the pauses after failed
+/// moves.
 #[derive(Default)]
 pub(crate) struct Moves {
     /// Slots whose task must move, or has moved recently.
@@ -51,7 +52,7 @@ pub(crate) struct Moves {
     planned_at: UnixMicros,
     /// When to plan next.
     due_at: Option<UnixMicros>,
-    /// What was planned.
+    /// The actions of the latest plan.
     pub actions: Vec<Action>,
 }
 
@@ -94,6 +95,7 @@ impl ReconcileState {
         if self.moves.due_at.is_none_or(|due| due > now) {
             return;
         }
+
         let mut plan = MovePlan {
             tables,
             now,
@@ -102,6 +104,8 @@ impl ReconcileState {
             actions: Vec::new(),
         };
         self.moves.held.retain(|_, until| *until > now);
+
+        // Count the moves in progress and give up the failed ones, before new ones begin.
         let mut marked = Vec::new();
         let Moves { slots, held, .. } = &mut self.moves;
         slots.retain(|at| {
@@ -119,11 +123,14 @@ impl ReconcileState {
             true
         });
         marked.into_iter().for_each(|(at, reason)| plan.begin(at, reason));
+
+        // Plan the moves off draining nodes.
         let mut next = now.after(PLAN_INTERVAL_MAX);
         for node in &self.moves.draining {
             let deadline = plan.empty(*node, &self.moves);
             next = deadline.map_or(next, |deadline| next.min(deadline));
         }
+
         self.moves.actions = plan.actions;
         self.moves.planned_at = now;
         let idle = self.moves.slots.is_empty() && self.moves.draining.is_empty();

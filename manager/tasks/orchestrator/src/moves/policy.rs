@@ -1,4 +1,4 @@
-//! What a service lets its tasks do when they move.
+//! The limits that a service sets for moves of its tasks.
 
 use std::{collections::BTreeSet, time::Duration};
 

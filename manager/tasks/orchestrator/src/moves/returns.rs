@@ -29,7 +29,7 @@ const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 #[derive(Debug, Default)]
 struct Returns {
     since: BTreeMap<NodeId, SystemTime>,
-    /// The same nodes in order of time, so that a change of one node does not visit all.
+    /// The entries of `since`, ordered by time, so that a change of one node does not visit all.
     by_time: BTreeSet<(SystemTime, NodeId)>,
 }
 

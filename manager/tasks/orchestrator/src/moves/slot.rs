@@ -50,7 +50,7 @@ pub(crate) enum SlotMove<'a> {
 }
 
 impl<'a> SlotMove<'a> {
-    /// From every task of a slot, the oldest first.
+    /// Determines the state of a slot's move from all its tasks, given oldest first.
     pub(crate) fn of(
         tables: &Tables,
         tasks: &[&'a Arc<Task>],
@@ -60,6 +60,7 @@ impl<'a> SlotMove<'a> {
         let mut alive = tasks.iter().rev().filter(|task| is_alive(task));
         let new = alive.clone().find(|t| is_new(t)).copied();
         let old = alive.find_map(|task| Some((*task, TaskMove::planned(task)?)));
+
         match (old, new) {
             (Some((old, planned)), Some(new)) => {
                 let overdue = !UnixMicros::created(new).is_recent(START_WAIT, now);

@@ -1,5 +1,5 @@
-//! What the tasks that are to move wait for. Computed from a view, so that every up-to-date manager
-//! gives the same answer.
+//! Explains why tasks that are to move are still waiting. The answer is computed from a view of the
+//! store, so every up-to-date manager gives the same one.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,8 +34,8 @@ pub struct MovingTask {
     pub reason: MoveReason,
     /// Whether its new task exists.
     pub begun: bool,
-    /// What it waits for. `None` if nothing is known that keeps it: it moves soon, unless no other
-    /// node is suitable.
+    /// The reason why the task has not moved yet. `None` if no obstacle is known: the task moves
+    /// soon, unless no other node is suitable.
     pub waits: Option<MoveWait>,
 }
 
@@ -52,7 +52,7 @@ impl<'a> MoveReport<'a> {
         MoveReport { tables, now: now.into(), services: BTreeMap::new() }
     }
 
-    /// The task's move; `None` if it stays where it is.
+    /// Returns the status of the task's move, or `None` if the task stays where it is.
     pub fn of(&mut self, task: &Task) -> Option<MovingTask> {
         let tables = self.tables;
         let service =
@@ -64,6 +64,8 @@ impl<'a> MoveReport<'a> {
             None if emptied() => MoveReason::Drain,
             None => return self.of_new(service, task),
         };
+
+        // These kinds of task cannot simply be replaced on another node.
         let waits = |waits| Some(MovingTask { reason, begun: false, waits });
         if is_job(service) {
             return waits(Some(MoveWait::Job));
@@ -74,6 +76,7 @@ impl<'a> MoveReport<'a> {
         if stays_on_node(tables, task) {
             return waits(Some(MoveWait::Sticky));
         }
+
         let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
         let tasks = tasks_at(tables, at);
         let now = self.now;
@@ -81,6 +84,7 @@ impl<'a> MoveReport<'a> {
             .services
             .entry(at.service)
             .or_insert_with(|| ServiceMoves::of(tables, service, now));
+
         if let SlotMove::Begun { new, .. } =
             SlotMove::of(tables, &tasks, MovePolicy::of(service).delay, now)
         {
@@ -90,6 +94,7 @@ impl<'a> MoveReport<'a> {
             let waits = held.unwrap_or_else(|| MoveWait::NewTask(progress(new)));
             return Some(MovingTask { reason, begun: true, waits: Some(waits) });
         }
+
         waits(moves.may_begin(at.slot).err().or_else(|| failure(&tasks).map(MoveWait::Failed)))
     }
 

@@ -89,7 +89,7 @@ async fn tasks_of_a_job_move_off_a_node_that_goes() {
     assert_eq!(world.nodes(job), "n1 n1 n1 n1");
     world.pass(seconds(200)).await;
     assert_eq!(done(&world, job), 4);
-    // What is done is done, wherever its node goes.
+    // Completed tasks are not run again when their node goes down.
     world.set_state("n1", State::Down).await;
     world.set_state("n2", State::Ready).await;
     world.pass(seconds(200)).await;
@@ -105,7 +105,7 @@ async fn fewer_at_a_time_than_run_already_is_no_trouble() {
     ends(&mut world, 10, TaskState::Complete);
     let id = world.add_service("job", job(5, 10)).await;
     world.pass(seconds(5)).await;
-    // The same run goes on with another limit.
+    // Changing the concurrency limit does not start a new run.
     world
         .write(|tx| {
             tx.modify::<skep_proto::swarmkit::Service>(&id, |service| {

@@ -1,5 +1,5 @@
-//! What the cluster does to tasks is no failure of theirs: it uses up no attempt, and no condition
-//! keeps their slots empty.
+//! Tests that a task which the cluster stops does not count as failed: it uses up no restart
+//! attempt, and no restart condition keeps its slot empty.
 
 use skep_proto::{
     ids::ServiceId,
@@ -13,7 +13,7 @@ use skep_proto::{
 
 use super::world::{Image, World, job, replicated, seconds, set_image, with_mode};
 
-/// What an operator, or a network, does to a node.
+/// An event that removes a node's tasks, caused by an operator or by the network.
 #[derive(Clone, Copy, Debug)]
 enum Maintenance {
     Drain,
@@ -60,7 +60,7 @@ fn restarting(mut spec: ServiceSpec, condition: RestartCondition, attempts: u64)
 }
 
 #[tokio::test]
-async fn maintenance_leaves_no_place_empty() {
+async fn maintenance_leaves_no_slot_empty() {
     type Kind = (&'static str, fn() -> ServiceSpec, usize);
     let modes: [Kind; 4] = [
         ("replicated", || replicated(2), 2),
@@ -68,6 +68,7 @@ async fn maintenance_leaves_no_place_empty() {
         ("job", || job(2, 2), 2),
         ("global job", || with_mode(Mode::GlobalJob(GlobalJob {})), 3),
     ];
+
     for (mode, spec, tasks) in modes {
         for (condition, attempts) in [
             (RestartCondition::None, 0),
@@ -79,6 +80,7 @@ async fn maintenance_leaves_no_place_empty() {
                 let mut world = World::of(3).await;
                 let id = world.add_service("it", restarting(spec(), condition, attempts)).await;
                 world.settle().await;
+
                 for time in 1..=3 {
                     let node = world.running(id)[0].node_id.clone();
                     maintenance.befalls(&mut world, &node).await;
@@ -170,6 +172,7 @@ async fn a_service_waits_for_a_node_that_is_down_as_long_as_its_label_says() {
         labels.insert(LOST_AFTER_LABEL.into(), "10m".into());
         let web = world.add_service("web", spec).await;
         world.settle().await;
+
         let tasks = |world: &World| {
             let mut tasks: Vec<_> = world.running(web).into_iter().map(|t| t.id.clone()).collect();
             tasks.sort();
@@ -177,6 +180,7 @@ async fn a_service_waits_for_a_node_that_is_down_as_long_as_its_label_says() {
         };
         let before = tasks(&world);
         let node = world.running(web)[0].node_id.clone();
+
         for _ in 0..2 {
             world.set_state(&node, State::Down).await;
             world.pass(seconds(300)).await;
@@ -187,6 +191,7 @@ async fn a_service_waits_for_a_node_that_is_down_as_long_as_its_label_says() {
             world.pass(seconds(70)).await;
             assert_eq!(tasks(&world), before, "it came back in time");
         }
+
         world.set_state(&node, State::Down).await;
         world.pass(seconds(620)).await;
         let running = world.running(web);

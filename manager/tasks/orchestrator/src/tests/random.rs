@@ -29,11 +29,13 @@ async fn history(seed: u64) {
     world.images.insert("bad".into(), Image::Ends(seconds(2), TaskState::Failed));
     world.images.insert("refused".into(), Image::Rejected);
     world.images.insert("work".into(), Image::Ends(seconds(7), TaskState::Complete));
+
     let web = world.add_service("web", replicated(5)).await;
     let agent = world.add_service("agent", with_mode(Mode::Global(GlobalService {}))).await;
     let mut work = job(3, 8);
     set_image(&mut work, "work");
     let work = world.add_service("work", work).await;
+
     for _ in 0..STEPS {
         let node = format!("n{}", rng.random_range(1..=NODES));
         match rng.random_range(0..16) {
@@ -63,12 +65,14 @@ async fn history(seed: u64) {
             }
             _ => world.lose_leadership().await,
         }
+
         for _ in 0..rng.random_range(0..6) {
             world.turn().await;
         }
         let time = [0, 0, 1, 3, 8][rng.random_range(0..5)];
         world.pass(seconds(time)).await;
     }
+
     converges(&mut world, seed, web, agent, work).await;
 }
 
@@ -81,6 +85,7 @@ fn change_spec(spec: &mut ServiceSpec, rng: &mut StdRng) {
     {
         mode.replicas = rng.random_range(0..12);
     }
+
     let mut update = UpdateConfig {
         parallelism: rng.random_range(0..4),
         delay: wire_seconds(rng.random_range(0..4)),
@@ -90,6 +95,7 @@ fn change_spec(spec: &mut ServiceSpec, rng: &mut StdRng) {
     update.set_order([UpdateOrder::StopFirst, UpdateOrder::StartFirst][rng.random_range(0..2)]);
     let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback];
     update.set_failure_action(actions[rng.random_range(0..3)]);
+
     let labels = &mut spec.annotations.get_or_insert_default().labels;
     match rng.random_range(0..4) {
         0 => {
@@ -100,6 +106,7 @@ fn change_spec(spec: &mut ServiceSpec, rng: &mut StdRng) {
         }
         _ => {}
     }
+
     spec.update = Some(update);
     spec.rollback = Some(update);
 }

@@ -1,5 +1,5 @@
-//! What follows when tasks end: conditions, delays, limits, windows, and what a new leader makes of
-//! them.
+//! Tests the restarts of tasks that have ended: conditions, delays, limits and windows, also across
+//! a change of leader.
 
 use skep_objects::task::state;
 use skep_proto::swarmkit::{
@@ -133,7 +133,7 @@ async fn under_skep_up_an_exit_with_0_counts_only_if_the_engine_has_not_caused_i
     // The tasks that run afterwards, and after the same spec was sent again.
     for (condition, is_compose, was_node_away, expected) in [
         (OnFailure, true, true, [1, 1]),
-        // It has run for long, so it is a server that somebody has stopped.
+        // The task has run for a long time, so it counts as a server that somebody has stopped.
         (OnFailure, true, false, [0, 1]),
         (OnFailure, false, true, [0, 0]),
         (None, true, true, [0, 1]),

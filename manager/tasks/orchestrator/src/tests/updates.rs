@@ -88,6 +88,7 @@ async fn failures_do_what_the_config_says() {
         let end = message.find(" of task ").unwrap_or(message.len());
         message[..end].to_owned()
     };
+
     for (action, ratio, expected, images) in [
         (Pause, 0.0, "update paused due to failure or early termination", "v1"),
         (Pause, 0.5, "update paused due to failure or early termination", "v1"),
@@ -108,8 +109,10 @@ async fn failures_do_what_the_config_says() {
             });
             let (mut world, web) = up(with_config(6, update)).await;
             world.images.insert("bad".into(), Image::Ends(seconds(1), TaskState::Failed));
+
             world.update(web, |spec| set_image(spec, "bad")).await;
             world.pass(seconds(120)).await;
+
             let case = format!("{action:?} {ratio} {start_first}");
             assert_eq!(message(&world, web), expected, "{case}");
             if images == "v1" && action == Rollback {
@@ -235,7 +238,7 @@ async fn a_drain_in_the_middle_is_no_failure() {
 
 /// The leader changes at every moment of an update, and at several.
 #[tokio::test]
-async fn an_update_goes_on_under_a_new_leader_whenever_that_begins() {
+async fn an_update_continues_after_a_leader_change_at_any_point() {
     for start_first in [false, true] {
         for changes_at in 0..60 {
             let mut update = config(2);
@@ -246,6 +249,7 @@ async fn an_update_goes_on_under_a_new_leader_whenever_that_begins() {
                 UpdateOrder::StopFirst
             });
             let (mut world, web) = up(with_config(6, update)).await;
+
             world.update(web, |spec| set_image(spec, "v2")).await;
             for turn in 0..60 {
                 if turn == changes_at || turn % 20 == changes_at % 20 {
@@ -256,6 +260,7 @@ async fn an_update_goes_on_under_a_new_leader_whenever_that_begins() {
                 }
             }
             world.pass(seconds(60)).await;
+
             let case = format!("{changes_at}, start first: {start_first}");
             assert_eq!(world.update_message(web), "update completed", "{case}");
             assert_eq!(world.slots(web), "1 2 3 4 5 6", "{case}");
@@ -315,13 +320,16 @@ async fn an_update_whose_tasks_can_never_start_ends_as_its_failure_action_says()
         let placement = spec.task.as_mut().unwrap().placement.get_or_insert_default();
         placement.max_replicas = 1;
         let (mut world, web) = up(spec).await;
+
         world.update(web, |spec| set_image(spec, "v2")).await;
         world.pass(seconds(5)).await;
         assert_eq!(world.update_state(web), UpdateState::Updating, "a node may come yet");
+
         if changes {
             world.change_leader();
         }
         world.pass(seconds(100)).await;
+
         assert_eq!(world.update_state(web), state, "{action:?}");
         let told = world.update_message(web);
         assert!(told.starts_with(message), "{told}");

@@ -49,7 +49,7 @@ impl Watchdog {
         self.range.get(&service).map_or(0, |(_, most)| *most)
     }
 
-    /// Looks at what was committed since.
+    /// Checks the invariants for all commits since the last call.
     pub fn look(&mut self, store: &Store) {
         let view = store.view();
         while let Some(commit) = self.watcher.try_next().expect("the test looks often enough") {
@@ -64,12 +64,14 @@ impl Watchdog {
                         old.desired_state,
                         new.desired_state
                     );
+
                     let preparing = TaskState::Assigned as i32..TaskState::Ready as i32;
                     if is_wanted(new) && preparing.contains(&state(old)) {
                         let [old, new] =
                             [old, new].map(|task| (task.desired_state, predecessor(task)));
                         assert_eq!(old, new, "{} has changed during its preparation", change.id);
                     }
+
                     if is_wanted(old) && !is_wanted(new) {
                         assert!(has_cause(&view, old), "{old:?} was stopped without a cause");
                         if has_moved(&view, old, new) {
@@ -79,6 +81,8 @@ impl Watchdog {
                 }
             }
         }
+
+        // Track the lowest and the highest number of running tasks of each service.
         for service in view.all::<Service>() {
             let id: ServiceId = service.id.parse().expect("tests give ids");
             let runs = |t: &&std::sync::Arc<Task>| {
@@ -126,9 +130,9 @@ fn assert_enough_run(tables: &Tables, moved: &Task) {
     assert!(replaced || away <= allowed, "{away} away, {allowed} allowed, after {moved:?} moved");
 }
 
-/// Whether there is a reason to stop the task: it ended, or its node keeps no tasks, or its service
-/// is gone, wants another spec or fewer tasks, or has another task in its slot, wanted or
-/// completed.
+/// Returns whether there is a reason to stop the task: it has ended, its node keeps no tasks, or
+/// its service is gone, wants another spec or fewer tasks, or has another wanted or completed task
+/// in the slot.
 fn has_cause(tables: &Tables, task: &Task) -> bool {
     let node = tables.get_text::<Node>(&task.node_id).map(|node| &**node);
     let displaced = !task.node_id.is_empty() && is_unavailable(node);
@@ -141,6 +145,7 @@ fn has_cause(tables: &Tables, task: &Task) -> bool {
     {
         return true;
     }
+
     let id = task.service_id.parse().expect("stored");
     let others: Vec<_> =
         tables.find::<Task>(By::Service(id)).filter(|t| is_wanted(t) && t.id != task.id).collect();
@@ -159,5 +164,6 @@ fn has_cause(tables: &Tables, task: &Task) -> bool {
         }
         _ => {}
     }
+
     others.iter().any(|other| slot_of(service, other) == slot_of(service, task))
 }

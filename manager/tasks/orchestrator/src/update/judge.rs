@@ -44,7 +44,7 @@ const FAILED_RESULTS_MAX: u32 = 3;
 /// Canaries that are named in a query.
 const QUERIED_TASKS_MAX: usize = 100;
 
-/// What to do about an update.
+/// The result of judging a supervised update.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Verdict {
     /// The canaries of the step are not all healthy.

@@ -16,7 +16,7 @@ use skep_proto::{
 use super::{UpdateOutcome, UpdatePlan};
 use crate::{task::Slot, unix_micros::UnixMicros};
 
-/// What to do next.
+/// An action that an update asks the orchestrator to take.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum UpdateAction {
     /// Bring this slot to the new spec; the answer comes with [`Update::began`].
@@ -151,12 +151,13 @@ impl Update {
         self.failed = Some(task);
     }
 
-    /// The actions that are due, and when to call again at the latest.
+    /// Returns the actions that are due, and the latest time for the next call.
     pub(crate) fn step(&mut self, now: UnixMicros) -> (Vec<UpdateAction>, Option<UnixMicros>) {
         let mut actions = Vec::new();
         if self.ended {
             return (actions, None);
         }
+
         if std::mem::take(&mut self.announce) {
             actions.push(UpdateAction::Report(UpdateOutcome::Started));
         }
@@ -165,6 +166,8 @@ impl Update {
             actions.push(UpdateAction::Report(outcome));
             return (actions, None);
         }
+
+        // Begin as many slots as the parallelism allows.
         self.let_go(now);
         let monitor = self.plan.monitor;
         while self.in_change.len() < self.plan.parallelism
@@ -177,10 +180,13 @@ impl Update {
         if !self.queue.is_empty() || !self.in_change.is_empty() {
             return (actions, self.resting.first().map(|(until, _)| *until));
         }
+
+        // All slots are updated. Watch for failures during the monitor time before completing.
         let over = self.done.get_or_insert(now).after(monitor);
         if over > now {
             return (actions, Some(over));
         }
+
         self.ended = true;
         actions.push(UpdateAction::Report(UpdateOutcome::Completed));
         (actions, None)
@@ -342,12 +348,12 @@ impl Update {
 /// An event of a monitored task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskEvent {
-    /// It runs.
+    /// The task is running.
     Running,
-    /// It ended by itself.
+    /// The task ended by itself.
     Ended,
-    /// It ended while its node was away, which says nothing about the new spec.
+    /// The task ended while its node was away, which says nothing about the new spec.
     Interrupted,
-    /// It was stopped or removed.
+    /// The task was stopped or removed.
     Stopped,
 }

@@ -27,7 +27,7 @@ pub(super) const NO_PROGRESS: &str = "no progress for";
 /// The state of an update to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UpdateOutcome {
-    /// It has begun.
+    /// The update has begun.
     Started,
     /// Too many failures, this task last. The update waits for the operator.
     Paused(TaskId),

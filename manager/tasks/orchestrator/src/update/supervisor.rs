@@ -168,6 +168,8 @@ impl Supervisor {
                     .judge(tables, service, now)
                     .map(|verdict| Judged { service: service.clone(), verdict }),
             );
+
+            // Start the Prometheus query of the update's gate, if one is due.
             let Some(gate) = CanaryUpdate::of(tables, service)
                 .unreadable_as_absent()
                 .and_then(|canary| canary.policy.gate)

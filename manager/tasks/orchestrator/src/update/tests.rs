@@ -36,7 +36,7 @@ fn update(plan: UpdatePlan, slots: u64) -> Update {
     update
 }
 
-/// What the update says at a second, and when it wants to be asked again.
+/// Steps the update at the given second, and describes its actions and its next wake-up time.
 fn step(update: &mut Update, second: u64) -> String {
     let (actions, wake) = update.step(at(second));
     let mut said: Vec<String> = actions

@@ -46,7 +46,7 @@ pub enum NoData {
 
 pub type Measured = Result<Recommendation, NoData>;
 
-/// What the measurements of one round share.
+/// The inputs that all measurements of one autoscaling round share.
 pub struct Meter<'m> {
     pub tables: &'m Tables,
     pub samples: &'m Samples,

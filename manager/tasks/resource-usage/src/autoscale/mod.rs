@@ -41,7 +41,7 @@ const QUERIES_MAX: usize = 16;
 /// The most decisions that are kept for a service.
 const DECISIONS_MAX: usize = 10;
 
-/// What this leader remembers of a service.
+/// The autoscaling state that this leader keeps in memory for a service.
 struct Memory {
     stabilizer: Stabilizer,
     rounds_without_data: u32,
@@ -54,7 +54,7 @@ struct Scaled<'s> {
     current: u64,
 }
 
-/// What is to be stored for a service.
+/// The outcome of a round for one service, which is to be stored.
 struct Change<'s> {
     seen: Scaled<'s>,
     decision: Option<Recommendation>,
@@ -73,6 +73,8 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
         if services.is_empty() {
             continue;
         }
+
+        // Measure all services.
         let samples = if services.iter().any(|scaled| scaled.policy.nano_cpus.is_some()) {
             reports.current_samples().await
         } else {
@@ -84,6 +86,8 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
             .map(|seen| meter.measure(seen.service, &seen.policy, seen.current))
             .collect();
         let results: Vec<Measured> = stream::iter(measuring).buffered(QUERIES_MAX).collect().await;
+
+        // Decide. Services that are no longer autoscaled lose their memory here.
         let mut changes = Vec::new();
         for (seen, measured) in services.into_iter().zip(results) {
             let id = &seen.service.id;
@@ -100,6 +104,7 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
                 }
             }
         }
+
         if let Some(error) =
             store.batch_of_any_size(&changes, apply).await.into_iter().find_map(Result::err)
         {
@@ -131,7 +136,7 @@ impl Memory {
             if measured.is_ok() { 0 } else { self.rounds_without_data.saturating_add(1) };
         let (needed, reason, hold) = match measured {
             Ok(Recommendation { replicas, reason }) => (replicas, reason, String::new()),
-            // It is stored once, so that error texts that differ each time cause no writes.
+            // The reason is stored only once, so that varying error texts cause no writes.
             Err(why) if self.rounds_without_data == ROUNDS_UNTIL_HOLD => {
                 (*current, why.to_string(), why.to_string())
             }

@@ -77,6 +77,7 @@ async fn enforce(store: &Store, nodes: &BTreeSet<NodeId>) -> Result<(), Refused>
     if misplaced.is_empty() {
         return Ok(());
     }
+
     tracing::info!(
         tasks = misplaced.len(),
         "rejecting tasks whose node no longer meets their constraints"
@@ -115,7 +116,7 @@ fn reject(tx: &mut Tx, id: &TaskId, node: &Node) -> Result<(), StoreError> {
             labels.insert(STOP_LABEL.to_owned(), "its constraints".to_owned());
             return;
         }
-        // Of the last status only the container id is still useful.
+        // Keep only the container ID from the last status.
         let runtime_status = task.status.take().and_then(|status| status.runtime_status);
         task.status = Some(TaskStatus {
             timestamp,

@@ -206,7 +206,7 @@ async fn tasks_are_rejected_when_their_node_changes() {
     store.update(|tx| tx.create(task("t1", 1, in_zone("a")))).await.unwrap();
     let enforcer = tokio::spawn(run(store.clone()));
     let (_, mut watcher) = store.watch(Selector::kinds(&[Kind::Task]));
-    // What no rule reads changes nothing; what a constraint reads does.
+    // Only a change of a field that a constraint reads has an effect.
     let id: NodeId = NODE.parse().unwrap();
     store.update(|tx| tx.modify::<Node>(&id, |node| node.certificate = None)).await.unwrap();
     store

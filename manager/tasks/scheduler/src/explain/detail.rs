@@ -11,7 +11,7 @@ use crate::{
     state::SchedulerState,
 };
 
-/// Why the node fails at the filter.
+/// Explains why the node does not pass the filter.
 pub fn detail(
     state: &SchedulerState,
     filter: Filter,

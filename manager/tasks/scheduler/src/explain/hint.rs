@@ -107,6 +107,7 @@ fn availability(nodes: &[&NodeInfo]) -> String {
     };
     let up = nodes.iter().filter(held_back).count();
     let down = nodes.len() - up;
+
     let mut help = Vec::new();
     if up > 0 {
         help.push(format!(
@@ -132,6 +133,8 @@ fn resources(spec: &GroupSpec, nodes: &[&NodeInfo]) -> String {
     let wanted = &spec.requirements.reservation;
     let reported =
         |node: &&&NodeInfo| node.object().description.as_ref().and_then(|d| d.resources.clone());
+
+    // Separate reservations that exceed every node from those that only exceed the free resources.
     let mut parts = Vec::new();
     let mut too_large = Vec::new();
     for (amount, free, whole, text) in [
@@ -158,6 +161,7 @@ fn resources(spec: &GroupSpec, nodes: &[&NodeInfo]) -> String {
             parts.push(format!("{} more", text(amount.saturating_sub(free))));
         }
     }
+
     for (kind, count) in &wanted.generic {
         let free = |node: &&NodeInfo| {
             let one = [(kind.clone(), *count)].into();
@@ -168,6 +172,7 @@ fn resources(spec: &GroupSpec, nodes: &[&NodeInfo]) -> String {
             parts.push(format!("{} more of {kind}", count - most));
         }
     }
+
     if !too_large.is_empty() {
         return format!(
             "no node is large enough for {}: reserve less, or add a larger node",

@@ -25,6 +25,8 @@ pub fn explain_placement(
         .iter()
         .filter(|(index, _)| only.is_none_or(|wanted| wanted == *index))
         .collect();
+
+    // Collect every filter that a node fails. The summary counts only the first one.
     let mut failures = Failures::default();
     let mut failing: Vec<(NodeIndex, &NodeInfo, Vec<Filter>)> = Vec::new();
     for (index, node) in &nodes {
@@ -38,6 +40,7 @@ pub fn explain_placement(
             failing.push((*index, *node, fails));
         }
     }
+
     let suitable = nodes.len() - failing.len();
     let all: Vec<&NodeInfo> = nodes.iter().map(|(_, node)| *node).collect();
     let mut rejections: Vec<FilterRejection> = Filter::ALL
@@ -45,6 +48,7 @@ pub fn explain_placement(
         .filter_map(|filter| rejection(state, spec, filter, &failing, &all))
         .collect();
     rejections.sort_by_key(|rejection| std::cmp::Reverse(rejection.nodes_total));
+
     PlacementExplanation {
         nodes_total: count(nodes.len()),
         nodes_suitable: count(suitable),

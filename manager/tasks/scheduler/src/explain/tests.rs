@@ -8,8 +8,8 @@ use crate::{
     tests::*,
 };
 
-/// What the nodes say to the task, a line each: the summary, each filter with its nodes, and the
-/// hints.
+/// Explains the placement of a task, one line each for the summary, the filters with their nodes,
+/// and the hints.
 fn explained(cluster: &mut Cluster, task: &Task) -> String {
     let id = task.id.parse().unwrap();
     let key = GroupKey::of(task, id);

@@ -19,7 +19,7 @@ pub(super) struct Rooms {
     count: u64,
 }
 
-/// What a task needs of one node.
+/// The requirements of a task on one particular node.
 #[derive(Clone, Debug)]
 pub(super) struct RoomNeeded {
     requirements: Arc<Requirements>,

@@ -43,6 +43,7 @@ impl Cluster {
     fn plan(&self, make: impl Fn(Task) -> Task) -> Vec<PlannedMove> {
         let mut state = SchedulerState::default();
         let now = SystemTime::UNIX_EPOCH;
+
         for (number, zone) in self.zones.iter().enumerate() {
             let id = format!("n{number}");
             let mut labels = vec![("zone".to_owned(), zone.to_string())];
@@ -59,6 +60,7 @@ impl Cluster {
                 state.put_task(name.parse().unwrap(), &other, now);
             }
         }
+
         let mut services = Vec::new();
         for (number, service) in self.services.iter().enumerate() {
             let sample = self.sample(number, &make);
@@ -78,6 +80,7 @@ impl Cluster {
             let id = format!("s{number}").parse().unwrap();
             services.push(MovableService { id, sample: Arc::new(sample), tasks });
         }
+
         spread(state, services)
     }
 

@@ -69,7 +69,7 @@ pub(crate) fn publishing(mut task: Task, protocol: i32, port: u32) -> Task {
     task
 }
 
-/// One task and one node: where the task goes, or what it is told.
+/// Each case has one task and one node. The task is either assigned, or gets a reason to wait.
 #[test]
 fn one_task_on_one_node() {
     let platform = |os: &str, architecture: &str| {
@@ -80,6 +80,7 @@ fn one_task_on_one_node() {
     let cluster_volume = Mount { r#type: 4, source: "data".into(), ..Default::default() };
     let no_engine = described("n", |description| description.engine = None);
     let no_resources = described("n", |description| description.resources = None);
+
     for (what, node, task, expected) in [
         ("a plain task", node("n"), task("web.1"), "-> n"),
         (
@@ -210,8 +211,8 @@ fn one_task_on_one_node() {
     }
 }
 
-/// A node and the tasks on it, and a new task that this filter alone keeps off the node.
-/// Exhaustive, so that a new filter needs a case here.
+/// Returns a node, the tasks on it, and a new task that only this filter keeps off the node. The
+/// match is exhaustive, so that a new filter needs a case here.
 fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
     let on_node = |task: Task| vec![on(task, "n", TaskState::Running)];
     let task = task("web.1");

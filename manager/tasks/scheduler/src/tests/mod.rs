@@ -62,7 +62,8 @@ impl Cluster {
         }
     }
 
-    /// What it decides, a line each: "web.1 -> n1", "web.2 waits: …", "web.3 stops".
+    /// Runs the scheduler, and returns one line for each decision: "web.1 -> n1", "web.2 waits: …",
+    /// "web.3 stops".
     pub fn lines(&mut self) -> Vec<String> {
         self.decide().iter().map(line).collect()
     }

@@ -1,4 +1,5 @@
-//! What holds for any cluster: spread is even, and nothing is placed where it does not fit.
+//! Property tests for any cluster: tasks are spread evenly, and none is placed where it does not
+//! fit.
 
 use proptest::prelude::*;
 
@@ -49,7 +50,7 @@ proptest! {
             let least = leaf.map(|other| web[other]).min().unwrap();
             prop_assert!(web[chosen] <= least + 1, "{} of {:?} in {:?}", node, web, nodes);
         }
-        // The same between zones: one that got any has at most one more than any other.
+        // Zones are even too: a zone that got a task has at most one more than any other.
         let zone_sum = |zone: u8| {
             (0..nodes.len()).filter(|n| nodes[*n].0 == zone).map(|n| web[n]).sum::<u32>()
         };
@@ -93,6 +94,7 @@ proptest! {
             2 => with_placement(task(&format!("few.{slot}")), |rules| rules.max_replicas = 3),
             _ => reserving(task(&format!("small.{slot}")), CPU / 2, 0, Vec::new()),
         };
+
         let mut both = [(); 2].map(|()| Cluster::of(nodes.map(node)));
         let mut tasks: Vec<Task> = Vec::new();
         for (number, (what, which, count)) in steps.into_iter().enumerate() {
@@ -110,15 +112,16 @@ proptest! {
                 }
                 added.iter().for_each(|task| cluster.put(task.clone()));
             }
+
             let [kept, new] = &mut both;
             new.state.groups.values_mut().for_each(|group| group.ranking = None);
             prop_assert_eq!(kept.lines(), new.lines());
         }
     }
 
-    /// What is kept step by step is what would be read anew from the same tasks.
+    /// The incrementally updated state equals a state that is built from the same tasks.
     #[test]
-    fn keeping_up_and_reading_anew_agree(
+    fn incremental_state_equals_rebuilt_state(
         steps in prop::collection::vec((0u64..12, 0usize..4, 0u8..5), 1..80),
     ) {
         let nodes = ["n0", "n1", "n2", "n3"];

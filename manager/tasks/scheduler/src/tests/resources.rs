@@ -1,4 +1,4 @@
-//! What is set aside on a node, and given back.
+//! Tests the reservation and release of a node's resources.
 
 use skep_proto::swarmkit::{DiscreteGenericResource, NamedGenericResource, generic_resource};
 
@@ -55,7 +55,7 @@ fn a_node_that_shrinks_under_its_tasks_takes_no_more() {
         description.resources.as_mut().unwrap().nano_cpus = 2 * CPU;
     }));
     cluster.put(reserving(task("web.1"), 1, 0, Vec::new()));
-    // What asks for no CPU does not mind.
+    // A task that reserves no CPU still fits on a node whose CPUs are overcommitted.
     cluster.put(reserving(task("db.1"), 0, GIB, Vec::new()));
     assert_eq!(
         cluster.lines(),

@@ -23,7 +23,8 @@ fn tasks_of_a_service_are_even() {
         cluster.spread(replicas("web", 7, plain)),
         counts(&[("n1", 3), ("n2", 2), ("n3", 2)])
     );
-    // Of nodes with as many tasks of the service, the one with the fewest tasks at all is taken.
+    // Among nodes with equally many tasks of the service, the one with the fewest tasks in total
+    // wins.
     assert_eq!(cluster.spread(replicas("db", 2, plain)), counts(&[("n2", 1), ("n3", 1)]));
     // Tasks of the service count more than tasks at all.
     let more = [task("db.3"), task("db.4")];

@@ -38,8 +38,7 @@ pub use specs::{image, job, replicated, seconds, set_image, set_label, wire_seco
 use super::watchdog::Watchdog;
 use crate::{canary, record_new_spec, run::Orchestrator, unix_micros::UnixMicros};
 
-/// What time of itself passes while transactions are made, each of which takes a microsecond; added
-/// to every wait.
+/// Added to every wait, to cover the simulated time of transactions. Each takes a microsecond.
 const SLACK: Duration = Duration::from_millis(10);
 
 /// Rounds in which everything has to come to rest.
@@ -53,7 +52,7 @@ pub struct World {
     orchestrator: Option<Orchestrator>,
     watchdog: Watchdog,
     pub rng: StdRng,
-    /// What tasks of an image do; others run for ever.
+    /// The behaviour of tasks, by image. Tasks of other images run forever.
     pub images: BTreeMap<String, Image>,
     /// Tasks that are about to end, and how.
     endings: BTreeMap<TaskId, (UnixMicros, TaskState)>,
@@ -286,7 +285,8 @@ impl World {
         self.write(|tx| set_state(tx, &task.parse().unwrap(), state)).await;
     }
 
-    /// The same, perhaps as the first report after a restart of its engine.
+    /// Reports that a task has ended. With `was_node_away`, this is the first report after a
+    /// restart of its engine.
     pub async fn end_as(&self, task: &str, state: TaskState, was_node_away: bool) {
         self.write(|tx| report(tx, &task.parse().unwrap(), state, was_node_away)).await;
     }
@@ -354,7 +354,8 @@ impl World {
         self.orchestrator = None;
     }
 
-    /// The same, and the store's leadership with it: what is in flight may be lost.
+    /// Discards the orchestrator's memory, and also ends the store's leadership, so that writes in
+    /// flight may be lost.
     pub async fn lose_leadership(&mut self) {
         self.orchestrator = None;
         self.solo = None;

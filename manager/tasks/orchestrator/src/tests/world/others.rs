@@ -1,5 +1,5 @@
-//! What stands for allocator, scheduler, dispatcher and workers: each task goes one state further
-//! at a time.
+//! Simulates the allocator, the scheduler, the dispatcher and workers: each task advances by one
+//! state at a time.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use skep_store::{By, StoreError, Tx};
 use super::{World, specs::image};
 use crate::unix_micros::UnixMicros;
 
-/// What a task of an image does.
+/// The simulated behaviour of the tasks of an image.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Image {
     /// Is refused by the worker.
@@ -139,6 +139,7 @@ impl World {
         if stopping {
             return (!hung).then_some(TaskState::Shutdown);
         }
+
         let behaviour = self.images.get(image(task)).copied();
         match state {
             TaskState::Assigned => Some(TaskState::Preparing),

@@ -33,7 +33,7 @@ const WRITE_CHANGES_MAX: usize = 8;
 pub(crate) struct Writer<'w> {
     pub stack: &'w str,
     pub author: Author,
-    /// What must still hold in each transaction.
+    /// A condition that is checked again in each transaction.
     pub precondition: Option<Precondition<'w>>,
 }
 

@@ -1,4 +1,4 @@
-//! What a deployment changes, for the audit log.
+//! Summarizes the changes of a deployment for the audit log.
 
 use skep_control::audit_summary;
 use skep_proto::skep::{ChangeAction, DeploymentPlan};

@@ -36,8 +36,8 @@ use crate::{Deployer, stop::may_run};
 const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a deployment waits for a volume: a backup may have it, or its node may reboot.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// The same for a rollback, which then continues without. A new leader hears from nodes in this
-/// time.
+/// How long a rollback waits for a volume, before it continues without restoring the files. This is
+/// long enough for a new leader to hear from the nodes.
 const ROLLBACK_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a deployment does not have its files yet.

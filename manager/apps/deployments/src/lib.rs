@@ -45,7 +45,7 @@ pub use self::{
     service::{DeploymentsService, REQUEST_BYTES_MAX},
 };
 
-/// What the service and the control loop share. Cheap to clone.
+/// The state that the gRPC service and the control loop share. Cheap to clone.
 #[derive(Clone)]
 pub struct Deployer {
     store: Store,

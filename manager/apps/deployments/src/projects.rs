@@ -1,4 +1,5 @@
-//! What `skep up` reads before it translates a project, and the variables of `skep env`.
+//! Serves the stored state that `skep up` reads before it translates a project, and the variables
+//! of `skep env`.
 
 use prost::Message as _;
 use skep_deployer::release::files;
@@ -30,7 +31,7 @@ pub(crate) enum VariablesError {
     Record(#[from] RecordError),
 }
 
-/// What the swarm remembers of a project.
+/// Returns the state that the swarm has stored for a project.
 pub fn get(
     tables: &Tables,
     GetProjectRequest { stack, folder_id }: &GetProjectRequest,

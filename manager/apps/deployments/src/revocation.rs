@@ -17,7 +17,7 @@ use skep_store::{Tables, Tx};
 
 use crate::apply::{Writer, apply_one, has_room};
 
-/// What a revocation has removed, besides grants.
+/// The user or credential that a revocation has removed in addition to grants, if any.
 #[derive(Clone, Copy)]
 pub enum Revoked<'r> {
     /// Nothing else.

@@ -47,7 +47,7 @@ const REFUSED_DELAY: Duration = Duration::from_secs(1);
 /// The delay before another attempt to give a volume the files of the release that runs.
 const FILES_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// What the loop of one stack remembers.
+/// The state of one stack's control loop.
 struct Control {
     controller: Controller,
     /// When to check whether the volumes have the files of the releases that run.

@@ -1,4 +1,4 @@
-//! What the nodes report about the sites of a service, for its deployment.
+//! Gives a deployment the state of a service's sites, as the nodes report it.
 
 use std::sync::OnceLock;
 

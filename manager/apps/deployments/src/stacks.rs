@@ -1,4 +1,4 @@
-//! What the service and the control loop share about each stack, in memory.
+//! The in-memory state of each stack, shared by the gRPC service and the control loop.
 
 use std::{
     collections::HashMap,
@@ -46,7 +46,7 @@ impl Stacks {
         (stack.writing.clone().lock_owned().await, self.all.read().await, stack)
     }
 
-    /// The same for all stacks.
+    /// Takes the write lock of all stacks at once.
     pub async fn lock_all(&self) -> impl Send {
         self.all.write().await
     }

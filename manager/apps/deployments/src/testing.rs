@@ -36,7 +36,7 @@ pub const HANGS: &str = "hangs";
 pub struct World {
     leader: Leader,
     pub deployer: Deployer,
-    /// What nodes say about the usage of their tasks.
+    /// The nodes' reports about the resource usage of their tasks.
     pub reports: skep_resource_usage::Reports,
     starts: Starts,
 }
@@ -333,7 +333,8 @@ pub fn shop(services: impl IntoIterator<Item = Wanted>) -> DeploymentRequest {
     shop_with(StackFile::default(), services)
 }
 
-/// The same with networks, secrets and configs.
+/// Builds a request to deploy the stack `shop` with `--prune`, with the networks, secrets and
+/// configs of `file`.
 pub fn shop_with(file: StackFile, services: impl IntoIterator<Item = Wanted>) -> DeploymentRequest {
     let file =
         StackFile { services: services.into_iter().map(|wanted| wanted.0).collect(), ..file };

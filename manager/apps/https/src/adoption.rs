@@ -92,7 +92,8 @@ pub fn is_unproven(record: &SiteCertificate) -> bool {
         && record.issued.as_ref().is_some_and(|issued| issued.stored_at == issued.not_before)
 }
 
-/// What the specs show would make the renewal fail. The leader's own request finds the rest.
+/// Returns why the renewal of a certificate would fail, as far as the specs show it. The leader's
+/// own test request finds other causes.
 pub fn obstacle(
     traefiks: &Traefiks<'_>,
     tables: &Tables,
@@ -118,8 +119,8 @@ pub fn obstacle(
     }
 }
 
-/// What an import says about the records that it has adopted. This runs in a transaction, and so
-/// does not read all records.
+/// Returns the warnings of an import about the records that it has adopted. This runs in a
+/// transaction, and so does not read all records.
 pub fn warnings(tables: &Tables, records: &[SiteCertificate]) -> Vec<String> {
     let services = tables.all::<Service>().map(|service| &**service);
     let proxies = Vec::from_iter(services.filter(|service| is_proxy_service(tables, service)));

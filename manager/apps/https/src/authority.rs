@@ -23,11 +23,11 @@ pub enum Method {
 pub struct CheckProblem {
     /// The address of the name that has failed, if it has any.
     pub address: Option<IpAddr>,
-    /// What is wrong, and what to do.
+    /// Describes the problem, and how to fix it.
     pub text: String,
 }
 
-/// What an order needs next.
+/// The next step of an ACME order.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// The swarm publishes this answer. Then the CA is asked to validate, unless it does already.

@@ -11,11 +11,11 @@ use x509_parser::{error::X509Error, parse_x509_certificate, prelude::X509Certifi
 
 use crate::error::Result;
 
-/// What is wrong with the chain of a certificate that is imported.
+/// A defect in the chain of an imported certificate.
 pub enum Incomplete {
-    /// It may be fine: a private CA can sign with its root.
+    /// The chain may be fine, because a private CA can sign with its root.
     Doubtful(String),
-    /// It would take the place of a certificate that works.
+    /// The incomplete chain would replace a certificate that works.
     Harmful(String),
 }
 

@@ -45,7 +45,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clock may be set while the loop waits for the next expiry.
 const WAIT_SECONDS_MAX: i64 = 3600;
 
-/// What the nodes should have.
+/// The proxy file and the site checks that the nodes should have.
 #[derive(Default)]
 struct Plan {
     file: Bytes,
@@ -227,6 +227,7 @@ impl Worker for Delivery {
         let challenges = proxies.challenges.borrow().clone();
         let sent = timeout(CALL_TIMEOUT, self.send(&mut plan, &challenges)).await;
         let Some(node) = plan.nodes.get(id) else { return Ok(Next::Gone) };
+
         let error = sent.unwrap_or_else(|_| Err(Status::unavailable("timeout"))).err();
         let problem = error.map(|status| {
             format!(
@@ -235,6 +236,8 @@ impl Worker for Delivery {
                 status.message()
             )
         });
+
+        // Publish what this node has confirmed.
         let runs_proxy = !node.container_ids.is_empty();
         let challenges =
             if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };
@@ -250,6 +253,8 @@ impl Worker for Delivery {
         if let Some(problem) = problem {
             return Err(Failure::new("cannot update a proxy", problem));
         }
+
+        // Repeat soon after a change, and back off while nothing changes.
         self.repeat_interval = if has_changed {
             REPEAT_INTERVAL_MIN
         } else {

@@ -99,7 +99,9 @@ pub async fn run(
         Job::Order => order::run(https, account, record.clone()).await,
         Job::Check => {
             let mut problem = check(https, name, token).await.unwrap_or_default();
-            // That ends when the operator removes the resolver, as the last step of the move.
+            // While Traefik still answers challenges itself, another server's answer is expected.
+            // That ends when the operator removes Traefik's resolver, as the last step of the
+            // migration.
             if problem.contains(OTHER_SERVER)
                 && https.now() + CHECK_LIFETIME < record.renew_at
                 && Sites::of(&https.store.view()).traefiks.answer_challenges()
@@ -143,7 +145,7 @@ pub async fn run(
     }
 }
 
-/// What would make an order fail.
+/// Checks whether an order for the name could pass validation. Returns the problem, if any.
 async fn check(https: &Https, name: &str, token: &str) -> Option<String> {
     match dns::locate(https, name).await {
         Ok(Some(_)) => return None,

@@ -23,7 +23,7 @@ use crate::{
     wildcards::is_ordered_wildcard,
 };
 
-/// What lists show in place of a service. No service can have this name.
+/// The service name that lists show for the dashboard. No real service can have this name.
 const DASHBOARD: &str = "(dashboard)";
 
 /// The names that the request selects, in order.
@@ -200,7 +200,7 @@ pub(crate) fn account_obstacle(tables: &Tables) -> Option<String> {
     }
 }
 
-/// What would keep requests from a service with this spec.
+/// Returns why requests would not reach a service with this spec, if there is a reason.
 pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     labels::text(spec, labels::HTTPS)?;
     let sites = Sites::of(tables);

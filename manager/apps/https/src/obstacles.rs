@@ -1,4 +1,4 @@
-//! What keeps requests from reaching a service.
+//! Finds the reasons why requests do not reach a service.
 
 use std::{collections::BTreeSet, sync::OnceLock};
 
@@ -57,8 +57,8 @@ pub fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
         })
 }
 
-/// What keeps the requests for one name from the routers that users have written. `routed` has the
-/// names in all their rules.
+/// Returns why requests for `name` do not reach the Traefik routers that users have written.
+/// `routed` holds the names in all their rules.
 pub fn router_obstacle(
     sites: &Sites<'_>,
     spec: &ServiceSpec,

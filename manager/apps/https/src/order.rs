@@ -100,7 +100,8 @@ async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificat
     Ok(())
 }
 
-/// Uses DNS-01 if the challenge has a `location`.
+/// Polls an order and takes its steps until the certificate is issued. Uses DNS-01 if the challenge
+/// has a `location`, and HTTP-01 otherwise.
 async fn complete(
     https: &Https,
     account: &AcmeAccount,
@@ -111,16 +112,20 @@ async fn complete(
     let method = if location.is_some() { Method::Dns } else { Method::Http };
     let (mut published, mut requested_at, mut delay) = (None, None::<Instant>, POLL_DELAY_MIN);
     let mut dns_problem = None;
+
     loop {
         let step = authority.poll(account, url, method).await;
         if let (Err(HttpsError::Refused(why)), Some(problem)) = (&step, &dns_problem) {
             return Err(HttpsError::Refused(format!("{why}; {problem}")));
         }
+
         match step? {
             Step::Challenge { token, answer, is_validating } => {
                 if method == Method::Http && published.is_none() {
                     published = Some(https.proxies.add(&token, &answer));
                 }
+
+                // Ask the CA to validate, and ask again if it has not begun in time.
                 if !is_validating
                     && requested_at.is_none_or(|at| at.elapsed() >= VALIDATION_TIMEOUT)
                 {
@@ -141,6 +146,7 @@ async fn complete(
             }
             Step::Issued(chain) => return checked(&chain, record, https.now()),
         }
+
         sleep(delay).await;
         delay = POLL_DELAY_MAX.min(2 * delay);
     }

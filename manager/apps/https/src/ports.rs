@@ -73,7 +73,8 @@ impl Https {
         join_all(checks).await;
     }
 
-    /// The same for the other routes of the selected services: their paths of a name.
+    /// Checks the backend ports of the routes that `check_ports` does not cover: the selected
+    /// services' other paths under a name.
     pub async fn check_path_ports(&self, request: &ListCertificatesRequest) -> Vec<RouteWarning> {
         let view = self.store.view();
         let sites = Sites::of(&view);

@@ -1,4 +1,4 @@
-//! What the leader knows about the nodes with proxies, and the challenges that they must answer.
+//! The leader's view of the nodes that run proxies, and the ACME challenges that they must answer.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -68,7 +68,7 @@ pub type Challenges = BTreeMap<String, String>;
 #[derive(Clone, Default, PartialEq)]
 pub struct Delivered {
     pub runs_proxy: bool,
-    /// That of the file which the node has confirmed.
+    /// The digest of the file that the node has confirmed.
     pub digest: Bytes,
     pub challenges: Challenges,
     pub problem: Option<String>,

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{Https, ports::Probe, sites::Sites};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The same for a task that has been refusing for `WAIT_TIMEOUT`.
+/// The interval between checks of a task that has been refusing connections for `WAIT_TIMEOUT`.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// After this time, a task that refuses connections says so, and one that no proxy has tried is
 /// taken as ready. A new leader has its links to the nodes sooner.

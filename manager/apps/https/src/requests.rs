@@ -125,7 +125,7 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
     Ok(change)
 }
 
-/// Asks for one order now. That ends the backoff, but no limit of the CA.
+/// Requests an order now. This ends the backoff, but does not override a rate limit of the CA.
 pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
     let (sites, now) = (Sites::of(tx), tx.now().seconds);
     let new = sites.has_name(name).then(|| SiteCertificate {
@@ -135,6 +135,7 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
     });
     let mut record =
         certificate(tx, name)?.or(new).ok_or_else(|| HttpsError::NotFound(bare(name)))?;
+
     if name.starts_with('*') && !crate::dns::has_zones(tx) {
         return Err(invalid("a wildcard needs a zone; add it with 'skep certificate dns add'"));
     }
@@ -149,6 +150,8 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
             record.error
         )));
     }
+
+    // Other names can share this certificate, and keep it on the proxies.
     let shares_it = |other: &&SiteCertificate| {
         other.name != name && other.issued.is_some() && other.issued == record.issued
     };
@@ -156,6 +159,7 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
         sites.records.values().filter(shares_it).find(|other| !other.is_requested).map(|other| {
             format!("proxies may serve the old certificate until {} is renewed too", other.name)
         });
+
     (record.is_requested, record.retry_at) = (true, 0);
     save(tx, &record)?;
     Ok(CertificateChange { names: vec![record.name], warnings: Vec::from_iter(warning) })
@@ -170,6 +174,8 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
             "the dashboard has this name; stop the dashboard, and add --force to release the name",
         ));
     }
+
+    // Count the other names that share the certificate.
     let others = match certificate(tx, name) {
         Ok(Some(record)) => record.issued.map_or(0, |issued| {
             sites.records.values().filter(|other| other.issued.as_ref() == Some(&issued)).count()
@@ -180,6 +186,7 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
         Err(ReadError::Damaged(_)) => 0,
         Err(error) => return Err(error.into()),
     };
+
     let uses_it =
         |host: &str| sites.wildcard(host, now).map_or(host, |wildcard| &wildcard.name) == name;
     if let Some((_, service)) =
@@ -190,6 +197,7 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
             names::service(service)
         )));
     }
+
     let removals = [
         skep_records::remove::<SiteCertificate>(tx, &[name]),
         skep_records::remove::<DashboardRoute>(tx, &[name]),
@@ -197,6 +205,7 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
     for write in removals.into_iter().flatten().filter(|_| !request.dry_run) {
         write.apply(tx).map_err(RecordError::from)?;
     }
+
     let warning = (others > 0)
         .then(|| format!("the certificate of {name} stays on the proxies for its other names"));
     Ok(CertificateChange { names: vec![name.clone()], warnings: Vec::from_iter(warning) })

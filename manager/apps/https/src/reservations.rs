@@ -110,11 +110,13 @@ impl Reservations {
         let is_reserved = state.reserved.as_ref().is_some_and(|(addresses, stale_ids)| {
             *addresses == routed.addresses && stale_ids.iter().all(|id| id != daemon_id)
         });
+
         let mut holder = state.holders.get(daemon_id).cloned().unwrap_or_default();
         holder.is_stale = false;
         if !holder.files.contains(&routed.addresses) {
             holder.files.push(routed.addresses.clone());
         }
+
         if !is_reserved && !routed.addresses.is_empty() {
             let others = state.holders.iter().filter(|(id, _)| *id != daemon_id);
             let others = others.map(|(id, other)| (id.as_str(), other));
@@ -135,6 +137,7 @@ impl Reservations {
             }
             state.reserved = Some((routed.addresses.clone(), record.stale_daemon_ids));
         }
+
         state.holders.insert(daemon_id.to_owned(), holder);
         Ok(())
     }

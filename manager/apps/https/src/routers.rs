@@ -70,7 +70,7 @@ impl<'t> Matcher<'t> {
 /// The matchers of all routers that Traefik reads, by their host name.
 pub struct Routers<'t>(BTreeMap<String, Vec<Matcher<'t>>>);
 
-/// What the proxy's options say about all routers.
+/// The settings in the proxy's options that apply to all routers.
 #[derive(Clone, Copy)]
 struct Defaults {
     needs_enable: bool,
@@ -115,6 +115,7 @@ fn matchers(service: &Service, defaults: Defaults) -> Vec<Matcher<'_>> {
     if is_skipped {
         return Vec::new();
     }
+
     let options = BTreeMap::from_iter(https::router_labels(spec));
     let mut all = Vec::new();
     for (key, rule) in &options {
@@ -123,11 +124,14 @@ fn matchers(service: &Service, defaults: Defaults) -> Vec<Matcher<'_>> {
         let listed = option("entrypoints").unwrap_or_default().split(',').map(str::trim);
         let entry_points =
             BTreeSet::from_iter(listed.filter(|name| !name.is_empty()).map(str::to_owned));
+
         let tls_options = format!("{router}.tls.");
         let has_tls = option("tls").is_some_and(|text| labels::boolean(text) != Ok(false))
             || options.keys().any(|key| key.starts_with(&tls_options))
             || defaults.has_tls_entry_point
                 && (entry_points.is_empty() || is_secure(&entry_points));
+
+        // Without an explicit priority, Traefik uses the length of the rule.
         let given = option("priority").and_then(|text| text.parse::<i64>().ok());
         let given = given.filter(|priority| *priority != 0);
         for alternative in alternatives(rule).unwrap_or_default() {

@@ -33,14 +33,14 @@ pub struct Route {
     pub addrs: Vec<SocketAddr>,
 }
 
-/// What applies to all routes of a service.
+/// The options and users that apply to all routes of a service.
 pub struct Policy {
     pub options: RouteOptions,
     /// Lines of `htpasswd`; empty if the service has no password.
     pub users: Vec<String>,
 }
 
-/// What visitors need, if the service is not open to everybody.
+/// Describes what visitors need for access. Returns `None` if the service is open to everybody.
 pub fn protection_text(spec: &ServiceSpec) -> Option<String> {
     let options = ServiceSettings::of(spec).route_options().ok()?;
     let password = options.password.map(|secret| format!("a password from the secret {secret}"));

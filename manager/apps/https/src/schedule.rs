@@ -82,6 +82,7 @@ pub fn note_check(record: &mut SiteCertificate, problem: String) {
 }
 
 pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) {
+    // A busy server counts as a failure only after `BUSY_TIMEOUT`.
     if let HttpsError::Busy { seconds, .. } = error {
         if record.busy_since == 0 {
             record.busy_since = now;
@@ -92,10 +93,14 @@ pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) 
     } else {
         record.busy_since = 0;
     }
+
+    // Back off, but retry more often as the current certificate nears its expiry.
     let mut delay = BACKOFF[(record.failures as usize).min(BACKOFF.len() - 1)];
     if let Some(issued) = record.issued.as_ref().filter(|issued| now < issued.not_after) {
         delay = delay.min((issued.not_after - now) / 4).max(MINUTE);
     }
+
+    // The order is kept only after the first two failures, and only if they are transient.
     let mut keeps_order = record.failures < 2;
     match error {
         HttpsError::RateLimited { seconds, .. } => {
@@ -110,6 +115,7 @@ pub fn note_failure(record: &mut SiteCertificate, error: &HttpsError, now: i64) 
         record.order_key.clear();
         record.is_requested = false;
     }
+
     record.failures = record.failures.saturating_add(1);
     record.error = error.to_string();
     record.retry_at = now + delay;

@@ -27,7 +27,7 @@ const HTTPS_PORT: u32 = 443;
 /// The tasks of a protected route to which a node tries to connect; as many as the proxy tries.
 const TASK_ADDRESSES_MAX: usize = 4;
 
-/// What is requested at this time, and where.
+/// The site checks that are currently wanted, and the nodes that make them.
 pub struct Planned {
     pub checks: Vec<SiteCheck>,
     /// The nodes whose proxies get the requests.
@@ -83,8 +83,8 @@ impl Sites<'_> {
         requests.collect()
     }
 
-    /// The requests for Skep's routes to a service, as far as they get there. A route that refuses
-    /// everybody has a finding of its own.
+    /// Builds the test requests for Skep's routes to a service, leaving out those that would not
+    /// reach it. A route that refuses everybody is reported separately.
     fn route_requests<'s>(
         &self,
         service: &'s Service,
@@ -94,6 +94,7 @@ impl Sites<'_> {
         let Some(asked) = spec.and_then(https::checked_path) else {
             return Vec::new();
         };
+
         let requests = self.routes(service).into_iter().filter_map(|route| {
             let is_guarded =
                 self.guardian(service, &route.site).spec.as_ref().is_some_and(is_protected);
@@ -103,12 +104,15 @@ impl Sites<'_> {
             } else {
                 format!("{}{asked}", claim.path)
             };
+
+            // Skip a request that another service or router would receive.
             let mut request = Matcher::of_route(service, &claim.name, &claim.path);
             request.path.clone_from(&path);
             let receiver = self.receiver(&claim.name, &path)?;
             if receiver.id != service.id || routers.hiding(&request).is_some() {
                 return None;
             }
+
             let count = if is_guarded { TASK_ADDRESSES_MAX } else { 0 };
             let task_addresses = route.addrs.iter().take(count).map(ToString::to_string).collect();
             let check = SiteCheck { name: claim.name, path, task_addresses, ..Default::default() };

@@ -107,7 +107,7 @@ impl<'t> Sites<'t> {
         self.owners.contains_key(name) || self.dashboards.contains_key(name)
     }
 
-    /// Of the services that have a name or a path, the first one gets it.
+    /// Assigns each name and path to the first of the services that claims it.
     fn add_claims(&mut self, services: &[&'t Service]) {
         let mut of_paths = Vec::new();
         for &service in services {

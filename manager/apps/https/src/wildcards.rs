@@ -63,6 +63,8 @@ impl Https {
             ))
         })?;
         let name = format!("*.{}", host_name(base).map_err(invalid)?);
+
+        // Fail early if the challenge cannot be published in any zone.
         dns::locate(self, &name).await?;
         let ordered = self.store.update(|tx| -> Result<CertificateChange> {
             let now = tx.now().seconds;

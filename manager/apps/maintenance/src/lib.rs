@@ -37,7 +37,7 @@ pub struct Maintenance {
     pub group: Arc<dyn RaftGroup>,
     /// The time of day.
     pub clock: Clock,
-    /// What the nodes say about their machines.
+    /// The nodes' reports about their machines.
     pub reports: Reports,
     /// Runs the deployments of updates.
     pub deployer: Deployer,
@@ -49,7 +49,7 @@ pub struct Maintenance {
     pub manager: Arc<dyn Manager>,
 }
 
-/// What maintenance needs from the manager that runs it.
+/// The operations that maintenance needs from the manager that runs it.
 #[async_trait::async_trait]
 pub trait Manager: Send + Sync {
     /// The first problem that `skep doctor` finds, in words that stay the same while it lasts.

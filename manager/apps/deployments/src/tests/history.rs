@@ -1,4 +1,4 @@
-//! What a stack keeps, and where a rollback goes.
+//! Tests which deployments a stack keeps, and which one a rollback returns to.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn a_rollback_goes_to_the_last_deployment_that_worked() {
     world.succeed(&rollback()).await;
     assert_eq!(world.images(), ["app:2"], "a change by hand is undone");
 
-    // What was found broken has not worked.
+    // A rollback skips a state that was found to be broken.
     world.hotfix("a", CRASHES).await;
     world.succeed(&version("app:4")).await;
     world.succeed(&rollback()).await;

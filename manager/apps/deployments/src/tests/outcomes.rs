@@ -1,4 +1,4 @@
-//! What is refused, and how deployments end.
+//! Tests which deployments are refused, and how the others end.
 
 use std::time::Duration;
 
@@ -53,6 +53,7 @@ async fn a_deployment_that_cannot_succeed_ends_with_the_cause() {
     let after = |first: Wanted, condition| {
         shop([first, service("b", "app:1").after("a", condition, false)])
     };
+
     for (request, seconds, why) in [
         (
             after(service("a", CRASHES).job(), Completed),

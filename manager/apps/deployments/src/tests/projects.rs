@@ -1,4 +1,4 @@
-//! What the swarm stores of a project: its record, its variables, and the files of its volumes.
+//! Tests the stored state of a project: its record, its variables, and the files of its volumes.
 
 use skep_deployer::{references::container, release::files};
 use skep_proto::{

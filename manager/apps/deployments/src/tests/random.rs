@@ -11,8 +11,8 @@ use skep_proto::{
 
 use super::world::*;
 
-/// Few names and ports, so that two stacks differ in all ways: ports move and swap, modes change,
-/// dependencies turn around.
+/// Generates a random stack. It uses few names and ports, so that two stacks differ in all ways:
+/// ports move and swap, modes change, and dependencies are reversed.
 fn random_stack(rng: &mut StdRng) -> DeploymentRequest {
     let (mut names, mut ports) = (["a", "b", "c", "d", "e"], vec![8001, 8002, 8003]);
     names.shuffle(rng);
@@ -21,6 +21,7 @@ fn random_stack(rng: &mut StdRng) -> DeploymentRequest {
     let secrets =
         keys.iter().map(|name| secret(name, if rng.random() { "one" } else { "two" })).collect();
     let network = if rng.random() { "front" } else { "back" };
+
     let mut earlier: Vec<(&str, bool)> = Vec::new();
     let mut services = Vec::new();
     for name in &names[..rng.random_range(1..=names.len())] {
@@ -39,6 +40,8 @@ fn random_stack(rng: &mut StdRng) -> DeploymentRequest {
         for key in keys.iter().filter(|_| rng.random()) {
             wanted = wanted.secret(key);
         }
+
+        // A service depends only on earlier ones, so there are no cycles.
         for (other, is_job) in earlier.iter().filter(|_| rng.random_bool(0.4)) {
             let condition =
                 if *is_job { DependencyCondition::Completed } else { DependencyCondition::Healthy };
@@ -48,6 +51,7 @@ fn random_stack(rng: &mut StdRng) -> DeploymentRequest {
         let attachment = NetworkAttachmentConfig { target: network.into(), ..Default::default() };
         services.push(wanted.with_task(|task| task.networks.push(attachment)));
     }
+
     services.shuffle(rng);
     let networks = vec![NetworkSpec { annotations: of_shop(network), ..Default::default() }];
     shop_with(StackFile { networks, secrets, ..Default::default() }, services)

@@ -98,6 +98,7 @@ async fn warnings(world: &World, request: DeploymentRequest) -> Vec<String> {
 async fn a_renamed_writer_is_refused_without_prune() {
     let nightly = |wanted: Wanted| labelled(wanted.job().never_restarted(), CRON, "@yearly");
     let on = |wanted: Wanted, node: &str| wanted.constraint(&format!("node.hostname=={node}"));
+
     for (case, old, is_refused) in [
         ("sticky", sticky(writer("db", "db:1")), true),
         ("not sticky", writer("db", "db:1"), true),
@@ -112,6 +113,7 @@ async fn a_renamed_writer_is_refused_without_prune() {
     ] {
         let world = World::new().await;
         world.succeed(&shop([old])).await;
+
         let renamed = without_prune([on(writer("postgres", "db:1"), "node1")]);
         if is_refused {
             assert_eq!(

@@ -140,7 +140,7 @@ fn checked(response: &Response<Bytes>, harmless: &[u64]) -> Result<Value> {
     Err(HttpsError::Unavailable(format!("Cloudflare says: {detail}{advice}")))
 }
 
-/// It becomes a part of URLs.
+/// Returns the ID of an object. Accepts only letters and digits, because the ID goes into URLs.
 fn id(object: &Value) -> Result<&str> {
     let is_plain =
         |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric());

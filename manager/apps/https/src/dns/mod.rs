@@ -28,7 +28,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The seconds for which a resolver may keep a record. Cloudflare allows no fewer.
 const TTL: u32 = 60;
 
-/// What is at a name instead of its records.
+/// A DNS answer that points elsewhere, in place of the records of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Referral {
     /// A CNAME, with its target.

@@ -38,6 +38,8 @@ pub async fn publish(
         order_url: record.order_url.clone(),
         written_at: https.now(),
     };
+
+    // Store the challenge first, so that `cleanup` finds the record after an interruption.
     let write = async {
         let stored =
             https.store.update(|tx| -> Result<()> { Ok(skep_records::save(tx, &challenge)?) });
@@ -47,6 +49,7 @@ pub async fn publish(
     timeout(WRITE_TIMEOUT, write).await.map_err(|_| {
         HttpsError::Unavailable(format!("cannot write the TXT record {record_name} in time"))
     })??;
+
     let problem = wait_for_servers(https, record, location, value).await?;
     if zone.provider() == DnsProvider::Cloudflare {
         sleep(ANYCAST_DELAY).await;

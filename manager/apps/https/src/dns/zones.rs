@@ -19,7 +19,8 @@ use crate::{
     wildcards::is_ordered_wildcard,
 };
 
-/// It is always the same, so the next test removes a record that an interrupted one has left.
+/// The value of the TXT record that tests a zone. It is always the same, so the next test removes a
+/// record that an interrupted one has left.
 const TEST_VALUE: &str = "skep-test";
 /// Keeps the transaction small. Further names wait for the end of their backoff.
 const RETRIED_NAMES_MAX: usize = 100;
@@ -62,7 +63,7 @@ impl Https {
         reply
     }
 
-    /// Removes the zone's TXT records while the credentials are still there.
+    /// Removes a zone. Its TXT records are removed first, while the credentials are still stored.
     pub async fn remove_zone(&self, name: &str) -> Result<CertificateChange> {
         let view = self.store.view();
         let mut change = CertificateChange { names: vec![name.to_owned()], ..Default::default() };
@@ -85,6 +86,7 @@ impl Https {
             }
             Err(_) => {}
         }
+
         let removed = self.store.update(|tx| -> Result<()> {
             if !delete_damaged::<DnsZone>(tx, &[name]).map_err(RecordError::from)? {
                 delete::<DnsZone>(tx, &[name])?;
@@ -92,6 +94,8 @@ impl Https {
             Ok(())
         });
         removed.await?;
+
+        // Warn about wildcards that may no longer be renewed.
         let is_last = self.list_zones().zones.is_empty();
         let wildcards = list_readable::<SiteCertificate>(&view, &[]).filter(|record| {
             is_ordered_wildcard(record) && (is_last || is_within(&record.name, name))

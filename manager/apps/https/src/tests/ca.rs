@@ -125,6 +125,7 @@ impl Authority for Outside {
             if state.fails_replacements && replaces.is_some() {
                 return Err(HttpsError::Unavailable("the CA has failed".into()));
             }
+
             let url = state.orders.len().to_string();
             let step = Ok(Step::Challenge {
                 token: url.clone(),

@@ -62,6 +62,7 @@ impl Api {
         if !["Bearer edit", "Bearer read"].contains(&token) {
             return failure(403, 9109, "Invalid access token");
         }
+
         let query = request.uri().query().unwrap_or_default().split('&');
         let query = BTreeMap::from_iter(query.filter_map(|pair| pair.split_once('=')));
         let path = request.uri().path().strip_prefix("/client/v4/").unwrap();

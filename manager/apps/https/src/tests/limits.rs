@@ -121,6 +121,7 @@ impl State {
                 );
             }
         };
+
         let (order, mut error) = (&mut self.orders[number], Value::Null);
         if kind == "challenge" && self.failing_validations > 0 {
             self.failing_validations -= 1;
@@ -131,6 +132,7 @@ impl State {
         } else if kind == "finalize" {
             (order.status, order.chain) = ("valid", sign(&decode(&payload["csr"]), START));
         }
+
         let url = |kind: &str| format!("{URL}/{kind}/{number}");
         let status = if order.status == "pending" { "pending" } else { "valid" };
         let challenge = json!({

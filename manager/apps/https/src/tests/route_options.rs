@@ -48,6 +48,7 @@ async fn each_option_is_in_the_file() {
     .await;
     create_secret(&world, USER, None).await;
     pass(5).await;
+
     let http = world.file().await["http"].take();
     for (pointer, expected) in [
         ("/routers/skep-a_org/priority", json!(2)),
@@ -74,6 +75,7 @@ async fn each_option_is_in_the_file() {
     ] {
         assert_eq!(http.pointer(pointer), Some(&expected), "{pointer}");
     }
+
     let listed = world.list();
     let owners = Vec::from_iter(listed.iter().map(|at| (&*at.name, &*at.service_name)));
     assert_eq!(owners, [("a.org", "web"), ("www.a.org", "web")]);

@@ -73,6 +73,7 @@ impl World {
             outside,
             leader: None,
         };
+
         for id in ["edge", "slow", "inner"] {
             world
                 .store
@@ -81,6 +82,7 @@ impl World {
                 .unwrap();
         }
         world.store.update(|tx| skep_records::save(tx, &AcmeAccount::default())).await.unwrap();
+
         let mounts = vec![Mount { source: PROXY_FOLDER.into(), ..Default::default() }];
         let args = vec!["--certificatesResolvers.dns.acme.storage=/acme.json".into()];
         world
@@ -90,6 +92,7 @@ impl World {
             )
             .await;
         world.start_task("proxy", "edge", 1).await;
+
         world.change_leader();
         world
     }
@@ -140,7 +143,7 @@ impl World {
         self.store.update(|tx| tx.remove::<Service>(&id.parse().unwrap())).await.unwrap();
     }
 
-    /// The number is the task's ID, and the end of its address.
+    /// Starts a task. `number` is the task's ID, and the last byte of its address.
     pub async fn start_task(&self, service_id: &str, node_id: &str, number: u8) {
         let container = ContainerStatus { container_id: number.to_string(), ..Default::default() };
         let network = Some(Network { id: "front".into(), ..Default::default() }.into());
@@ -170,6 +173,7 @@ impl World {
             }],
             ..Default::default()
         };
+
         self.store.update(|tx| tx.create(task)).await.unwrap();
     }
 

@@ -41,7 +41,7 @@ pub type Errors = BTreeMap<String, Arc<RegistryError>>;
 /// The services that have each tag.
 type ByTag<'s> = BTreeMap<Query, Vec<&'s Service>>;
 
-/// What a registry has said about the tag of a service.
+/// A registry's answer about the image tag of a service.
 struct Answer {
     digest: String,
     is_login_stale: bool,
@@ -73,7 +73,7 @@ impl Maintenance {
         Ok(errors.collect())
     }
 
-    /// Asks one registry.
+    /// Looks up the tags of one registry, and returns an answer for each service.
     async fn ask<'s>(
         &self,
         tables: &Tables,
@@ -90,10 +90,12 @@ impl Maintenance {
                     continue;
                 }
             };
+
             let mut query = query.clone();
             if tag.is_login_stale {
                 query.registry_auth.clear();
             }
+
             for &service in services {
                 let Some(image) = tagged_image(service) else { continue };
                 let record = skep_records::get::<NewImage>(tables, &[&service.id]);
@@ -182,10 +184,13 @@ fn note_answer(record: &mut NewImage, service: &Service, answer: &Answer, now: i
     if has_window(service) && record.checked_at.abs_diff(now) >= CHECK_STORED_SECONDS {
         record.checked_at = now;
     }
+
+    // The service already has the digest that its tag points to.
     if digest_in(image) == answer.digest {
         forget_comparison(record);
         record.missed_digest.clear();
     }
+
     let Some(comparison) = &answer.comparison else { return };
     if comparison.is_same {
         forget_comparison(record);
@@ -198,6 +203,8 @@ fn note_answer(record: &mut NewImage, service: &Service, answer: &Answer, now: i
     record.compared_digest.clone_from(&answer.digest);
     record.is_older = comparison.is_older;
     record.major_change.clone_from(&comparison.major_change);
+
+    // A digest that repeats a held image inherits that image's history.
     if let Some(held) = &comparison.repeats {
         remember(&mut record.tried_digests, &answer.digest);
         if record.failed_digests.contains(held) {

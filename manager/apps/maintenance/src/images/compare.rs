@@ -1,5 +1,5 @@
-//! What a new digest is to a service: the same image, an older one, one that is held already, or
-//! another version of its database.
+//! Classifies a new digest for a service: it is the same image, an older one, one that is already
+//! held back, or another version of the service's database.
 
 use std::collections::BTreeSet;
 

@@ -28,7 +28,7 @@ const FOLLOWED_SECONDS: i64 = 3 * 3600;
 /// The records that one transaction removes.
 const REMOVALS_MAX: usize = 100;
 
-/// What one update changes: services of a stack, or one service outside of any.
+/// The scope of one update: services of a stack, or one service outside any stack.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Owner<'s> {
     Stack(&'s str),

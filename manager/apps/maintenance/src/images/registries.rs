@@ -33,7 +33,7 @@ pub trait Registries: Send + Sync {
         None
     }
 
-    /// What tells the image from another one of its tag.
+    /// Fetches the details that distinguish the image from others with the same tag.
     async fn details(&self, query: &Query) -> Result<ImageDetails, RegistryError> {
         let database_version = self.database_version(query).await?;
         Ok(ImageDetails { database_version, ..Default::default() })

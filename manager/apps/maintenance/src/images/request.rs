@@ -46,7 +46,7 @@ impl Maintenance {
         Ok(UpdateImagesResponse { images, updates, checked: services.len() as u32 })
     }
 
-    /// The services that the request names, or all that its author may deploy.
+    /// Returns the services that the request names, or else all that its author may deploy.
     fn requested(
         &self,
         tables: &Tables,
@@ -58,6 +58,7 @@ impl Maintenance {
             author.if_restricted(tables, now, |scope| request.check(scope))
         };
         check(request)?;
+
         if request.service_ids.is_empty() {
             let is_covered = |service: &&Arc<Service>| {
                 let service_ids = vec![service.id.clone()];
@@ -67,6 +68,7 @@ impl Maintenance {
             };
             return Ok(tables.all::<Service>().filter(is_covered).cloned().collect());
         }
+
         let ids: BTreeSet<&String> = request.service_ids.iter().collect();
         let mut named = Vec::new();
         for id in ids {
@@ -84,7 +86,8 @@ impl Maintenance {
     }
 }
 
-/// The services that have a new image, or whose check has failed, by their names.
+/// Returns the status of each service that has a new image or whose check has failed, sorted by
+/// name.
 fn statuses(
     tables: &Tables,
     services: &[Arc<Service>],
@@ -104,6 +107,7 @@ fn statuses(
             images.push(ImageStatus { obstacle: error.to_string(), ..status });
             continue;
         }
+
         let Some(new) = available(tables, service)? else { continue };
         let mut others = applications.others(service).into_iter();
         if let Some(other) = others.find(|other| errors.contains_key(&other.id)) {
@@ -114,6 +118,7 @@ fn statuses(
         }
         images.push(ImageStatus { new_digest: new.digest, ..status });
     }
+
     images.sort_by(|first, second| first.service_name.cmp(&second.service_name));
     Ok(images)
 }

@@ -231,6 +231,7 @@ impl Step<'_> {
         let write = |tx: &mut Tx| {
             let stored = skep_records::get::<ImageUpdate>(tx, &old.key())?;
             let Some(mut update) = stored.filter(|stored| stored == old) else { return Ok(()) };
+
             change(tx, &mut update)?;
             if update.phase() != old.phase() {
                 update.phase_began_at = tx.now().seconds;
@@ -243,6 +244,7 @@ impl Step<'_> {
                     "image update"
                 );
             }
+
             if has_ended(&update) {
                 outcome::record(tx, &update)?;
             }
@@ -251,6 +253,7 @@ impl Step<'_> {
             }
             Ok(())
         };
+
         self.maintenance.write(write).await
     }
 }

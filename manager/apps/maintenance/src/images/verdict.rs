@@ -95,7 +95,8 @@ impl Evidence<'_> {
         if self.seconds < WATCH_SECONDS { Verdict::Pending } else { self.of_health() }
     }
 
-    /// What a watch that has passed has not shown; empty if all services have run.
+    /// Returns a note that names the services in which the new image has not run, although the
+    /// watch has passed. It is empty if all services have run.
     pub fn untested(&self) -> String {
         let idle = self.services().filter(|it| !has_run(self.tables, it, &self.update.image));
         let idle: Vec<_> = idle.map(names::service).collect();

@@ -193,7 +193,7 @@ impl Step<'_> {
         let is_overdue = self.has_lasted(RETURN_SECONDS);
         let has_returned = machine.daemon_only || !reboots::is_stopped(self.view, &node.id);
         match report {
-            // The same run ID means that nothing has restarted there yet.
+            // An unchanged run ID means that nothing has restarted on the machine yet.
             Some(report) if report.run_id == machine.run_id && is_overdue => {
                 self.call_off(Phase::Failed, format!("{name} has not restarted")).await
             }

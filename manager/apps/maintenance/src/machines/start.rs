@@ -95,6 +95,9 @@ impl Maintenance {
         for id in &request.node_ids {
             wanted::<Node>(tables, id)?;
         }
+
+        // A machine that cannot take part is an error if the request names it, and a warning
+        // otherwise.
         let is_named =
             |node: &Node| request.node_ids.iter().any(|id| *id == node.id || id == reporter(node));
         let (mut able, mut warnings, members) = (Vec::new(), Vec::new(), self.group.members());
@@ -112,6 +115,7 @@ impl Maintenance {
             let why = warnings.first().map_or("the swarm has no machines", String::as_str);
             return Err(ControlError::Precondition(why.to_owned()));
         }
+
         let machines = self.in_order(able, samples, request);
         let mut nodes = machines.iter().filter_map(|turn| tables.get_text::<Node>(&turn.node_id));
         if nodes.any(|node| obstacles::is_one_of_two(&members, node)) {

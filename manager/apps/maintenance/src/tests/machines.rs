@@ -253,7 +253,7 @@ async fn a_window_restarts_only_what_needs_it_and_has_opted_in() {
     swarm.wait_for("restart", |swarm| swarm.outside().commands.len() == 2).await;
     assert!(swarm.outside().commands[1].1.daemon_only);
     assert_eq!(swarm.availability("node3"), Availability::Active);
-    // It stays outdated, and still has only one turn in this window.
+    // The daemon stays outdated, but still gets only one turn in this window.
     swarm.machine("node3", |machine| machine.run_id += 1);
     assert_eq!(swarm.end_of_round().await.phase(), Phase::Done);
     pass(300).await;

@@ -26,7 +26,7 @@ use tonic::{Status, codegen::http::StatusCode};
 
 use crate::{Maintenance, Manager, Query, Registries, RegistriesHandle};
 
-/// What the registry and the rest of the manager say, and were asked.
+/// The answers of the fake registry and of the rest of the manager, and the requests they got.
 #[derive(Default)]
 struct Outside {
     /// By the repository and the tag.
@@ -146,7 +146,7 @@ impl Deref for Swarm {
 }
 
 impl Swarm {
-    /// The service runs on node1. The first of the managers is the leader.
+    /// Starts a swarm with one service, which runs on node1. The first of `managers` is the leader.
     async fn with(first: Spec, managers: &[&str]) -> Swarm {
         let base = testing::Swarm::with(first).await;
         let (store, clock, volumes) =
@@ -154,6 +154,7 @@ impl Swarm {
         let fake = Fake { outside: Arc::default(), volumes: volumes.clone(), clock: clock.clone() };
         let (registries, group) = (RegistriesHandle::default(), Arc::new(TestGroup::of(managers)));
         registries.set(fake.clone());
+
         let maintenance = Maintenance {
             group: group.clone(),
             reports: volumes.reports.clone(),
@@ -170,10 +171,12 @@ impl Swarm {
             registries,
             manager: Arc::new(fake.clone()),
         };
+
         for node in ["node1", "node2", "node3"] {
             base.nodes.disk(node).machine =
                 Some(MachineReport { has_systemd: true, ..Default::default() });
         }
+
         let mut swarm = Swarm { base, maintenance, group, fake };
         swarm.change_leader();
         pass(65).await;

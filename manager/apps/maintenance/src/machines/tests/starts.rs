@@ -40,6 +40,7 @@ async fn a_request_takes_the_workers_first_and_only_the_machines_that_it_covers(
         name=node3 Waiting automatic            | reboot node3
         name=node3 Emptying automatic           | refused: machines are being rebooted…
     ";
+
     check(table, async |case| {
         let request = StartRebootsRequest {
             node_ids: case.state.value("name").into_iter().map(str::to_owned).collect(),

@@ -62,12 +62,12 @@ pub struct Files {
     /// Until when each file stays, although no image names it. `None` until the folder was first
     /// listed. Held while files are added or removed.
     leases: Mutex<Option<BTreeMap<PathBuf, Instant>>>,
-    /// What the blobs count for the quota; `None` until that is asked.
+    /// The size of the blobs as the quota counts it; `None` until it is first needed.
     counted_bytes: Mutex<Option<u64>>,
     /// Held during a sweep, so that none ends a lease that another relies on.
     sweeping: Mutex<()>,
-    /// Of the files that this process has written. A checksum finds damage at a small part of the
-    /// digest's cost.
+    /// Checksums of the files that this process has written. A checksum detects damage at a
+    /// fraction of the cost of the digest.
     checksums: Mutex<BTreeMap<Key, u64>>,
 }
 
@@ -114,7 +114,8 @@ impl Files {
         Ok(all)
     }
 
-    /// What the blobs count for the quota. It lists them only the first time, and with `recount`.
+    /// Returns the size of the blobs as the quota counts it. The folder is listed only on the first
+    /// call, and with `recount`.
     pub fn counted_bytes(&self, recount: bool) -> Result<u64> {
         let mut counted = self.counted_bytes.lock();
         if recount || counted.is_none() {

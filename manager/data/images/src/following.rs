@@ -32,9 +32,9 @@ pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// reads the file.
 const RECENT_PIECES_MAX: usize = 32;
 
-/// What has arrived of an upload.
+/// The part of an upload that has arrived so far.
 pub(crate) struct Arrived {
-    /// It stays open if it is renamed or deleted.
+    /// The upload's file. It stays readable even if it is renamed or deleted.
     file: Arc<File>,
     size_bytes: u64,
     /// The last pieces, and where the file has their content.
@@ -44,7 +44,7 @@ pub(crate) struct Arrived {
     pub is_complete: bool,
 }
 
-/// What a copy does next.
+/// The next step of a copy that follows an upload.
 enum Next {
     Send { piece: BlobPiece, end: u64 },
     Read { file: Arc<File>, end: u64 },
@@ -98,7 +98,7 @@ impl Images {
     /// Copies a blob that another manager is receiving.
     pub(crate) async fn follow(&self, stack: &str, digest: &str) -> Result<()> {
         let key = Key::new(stack, digest)?;
-        // It does not wait for its turn among the fetches, which the client would then hold up.
+        // This bypasses the queue of fetches, because a slow client would hold that up.
         let Some(_following) = self.0.following.begin(key.clone(), ()) else { return Ok(()) };
         if self.on_disk(move |files| Ok(files.size(&key))).await?.is_none() {
             let request =

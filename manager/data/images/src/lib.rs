@@ -44,7 +44,7 @@ use self::{files::Files, following::Arrived, transfers::Transfers};
 /// Uploads that one manager takes at a time. Others wait.
 const UPLOADS_MAX: usize = 16;
 
-/// What the images of a manager depend on.
+/// The dependencies and folders of a manager's image store.
 pub struct ImagesConfig {
     /// The cluster's objects.
     pub store: Store,

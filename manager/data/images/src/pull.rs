@@ -38,7 +38,8 @@ impl Images {
     }
 }
 
-/// What comes before the offset is read too, to verify the file.
+/// Reads the next piece of a blob from `offset` on. The bytes before the offset are read too, so
+/// that the file can be verified.
 fn next_piece(reader: &mut Reader, offset: u64, compress: bool) -> Result<Option<BlobPiece>> {
     while let Some(content) = reader.next()? {
         let wanted = reader.position.saturating_sub(offset).min(content.len() as u64) as usize;

@@ -48,7 +48,7 @@ impl Images {
         Ok(SwarmImage { token: String::new(), ..stored.await? })
     }
 
-    /// Gets all blobs to this manager, and writes the manifests.
+    /// Fetches all blobs to this manager, and writes the manifests.
     async fn assemble(&self, request: &PutSwarmImageRequest) -> Result<SwarmImage> {
         let stack = &request.stack;
         let mut image = SwarmImage {
@@ -57,6 +57,8 @@ impl Images {
             configs: BTreeSet::from_iter(request.configs.iter().cloned()).into_iter().collect(),
             ..Default::default()
         };
+
+        // Write one manifest for each platform.
         let mut manifests: Vec<(Blob, Config)> = Vec::new();
         for digest in &image.configs {
             let blob =
@@ -65,18 +67,22 @@ impl Images {
             if manifests.iter().any(|(_, other)| other.platform_name() == config.platform_name()) {
                 return Err(ImageError::Invalid("two images have the same platform".into()));
             }
+
             let mut layers = Vec::new();
             for digest in &config.layers {
                 let size_bytes = self.fetch(stack, digest).await?;
                 layers.push(Blob { digest: digest.clone(), size_bytes });
             }
             let written = self.store_document(stack, manifest::write(&blob, &layers)?).await?;
+
             extend(&mut image.blobs, layers.into_iter().chain([blob]));
             extend(&mut image.platforms, [config.platform()]);
             extend(&mut image.volumes, config.volumes.clone());
             image.manifests.push(written.clone());
             manifests.push((written, config));
         }
+
+        // Several platforms need an index, whose digest then identifies the image.
         if manifests.len() > 1 {
             let index = self.store_document(stack, manifest::write_index(&manifests)?).await?;
             image.manifests.push(index);
@@ -100,11 +106,13 @@ impl Images {
         self.receive(stack, &digest, stream::iter([Ok(piece::plain(text.into()))])).await
     }
 
-    /// Returns the IDs of a majority that has all blobs. The others continue to fetch them.
+    /// Replicates the image, and returns the IDs of a majority of managers that have all blobs. The
+    /// others continue to fetch them.
     async fn replicate(&self, image: &SwarmImage) -> Result<Vec<String>> {
         let mut voters = self.members();
         voters.retain(|member| !member.learner);
         let needed = voters.len() / 2 + 1;
+
         let mut answers = FuturesUnordered::from_iter(voters.into_iter().map(|member| {
             let blobs = blobs(image).cloned().collect();
             let request =
@@ -112,6 +120,7 @@ impl Images {
             let images = self.clone();
             tokio::spawn(async move { (images.check_at(&member, request).await, member) })
         }));
+
         let (mut holders, mut causes, mut is_transient) = (Vec::new(), Vec::new(), false);
         while let Some(Ok((answer, member))) = answers.next().await {
             let name = hostname(&self.store().view(), &member.node_id).to_owned();
@@ -128,6 +137,7 @@ impl Images {
                 return Ok(holders);
             }
         }
+
         let why = format!("{needed} managers must have the image, but {}", causes.join("; "));
         Err(if is_transient { ImageError::Interrupted(why) } else { ImageError::Refused(why) })
     }

@@ -137,7 +137,8 @@ impl Images {
         create.await
     }
 
-    /// `digest` is empty if it is not known before. `written` gets each piece, and the new size.
+    /// Writes a stream of pieces to a blob. `digest` is empty if it is not known in advance.
+    /// `written` is called with each piece and the new size.
     async fn write(
         &self,
         mut writer: Writer,
@@ -155,6 +156,8 @@ impl Images {
             let write = self.on_disk(move |files| {
                 let steps = writer.size_bytes / STEP_BYTES;
                 writer.write(&piece::content(piece)?)?;
+
+                // Sync and check the free space every `STEP_BYTES`.
                 if writer.size_bytes / STEP_BYTES > steps {
                     writer.sync()?;
                     room::check(files, quota_bytes)?;
@@ -164,6 +167,7 @@ impl Images {
             writer = write.await?;
             written(received, writer.size_bytes);
         }
+
         let (stack, digest, now) = (stack.to_owned(), digest.to_owned(), Instant::now());
         let finish = self.on_disk(move |files| {
             room::check(files, quota_bytes)?;

@@ -57,7 +57,7 @@ impl<'a> AnonymousData<'a> {
     }
 }
 
-/// What a node has reported about its running tasks.
+/// Returns the anonymous volumes that a node has reported for its running tasks.
 pub fn on_node<'a>(
     tables: &'a Tables,
     samples: &'a Samples,

@@ -22,7 +22,8 @@ use crate::{
     users::{self, User, requested_node, service_names},
 };
 
-/// What the nodes report of the volumes with these names, or of all. Each node's newest is first.
+/// Lists the kept data that nodes report for the volumes in `names`, or for all volumes if that is
+/// empty. Each node's newest entry comes first.
 pub fn list(tables: &Tables, samples: &Samples, names: &[String]) -> Vec<KeptData> {
     let mut all = Vec::new();
     for node in machines(tables) {

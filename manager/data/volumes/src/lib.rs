@@ -67,7 +67,7 @@ pub use self::{
 pub struct Volumes {
     /// The swarm's objects.
     pub store: Store,
-    /// What the nodes have reported to this manager.
+    /// The reports that the nodes have sent to this manager.
     pub reports: Reports,
     /// The nodes that this manager can call.
     pub nodes: Arc<dyn Nodes>,

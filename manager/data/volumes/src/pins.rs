@@ -39,6 +39,8 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
             "node {host} was removed; name the node that has the data with --node"
         ));
     }
+
+    // Without `--force`, the node must have the current data.
     let is_known = copies::holders(tx, name).any(|node| node.id == *node_id);
     let lacks =
         volume.state() == State::Missing || volume.state() == State::NotReporting && !is_known;
@@ -52,7 +54,10 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
             "{host} has {has} of volume {name}; 'skep volume move' brings the data there, and --force pins it anyway{then}"
         ));
     }
+
     let replaced = if request.add || volume.pin.is_some() { None } else { replaced_pin(tx, name)? };
+
+    // Warn about tasks that use a volume of this name on another node.
     let is_elsewhere = |user: &&User| {
         user.is_active()
             && user.mounts(name)
@@ -71,6 +76,10 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     if !request.add && replaced.is_none() {
         warnings.extend(other_pins(tx, name, host));
     }
+
+    // A forced pin on doubtful data gets a state. If the data exists elsewhere, tasks must wait for
+    // a restore and not start empty. Otherwise the operator has accepted the old copy, if there is
+    // one.
     let is_doubtful = volume.is_old || lacks || replaced.as_ref().is_some_and(is_wrong);
     let state = if volume.pin.is_some() || !request.force || !is_doubtful {
         None
@@ -79,6 +88,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     } else {
         volume.is_old.then_some(DataState::Accepted)
     };
+
     let obstacle = match &volume.pin {
         Some(pin) => pinned_data::obstacle(pin),
         None => {
@@ -87,6 +97,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     };
     warnings
         .extend(obstacle.map(|obstacle| format!("tasks wait, because volume {name} {obstacle}")));
+
     if !request.dry_run {
         match replaced {
             Some(pin) => pins::relocate(tx, &pin, node_id.parse().ok())?,
@@ -98,6 +109,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
         copies::record(tx, name, node_id)?;
         update_waiting_tasks(tx, std::slice::from_ref(name))?;
     }
+
     Ok(VolumeChange { hostname: volume.hostname, warnings, ..Default::default() })
 }
 

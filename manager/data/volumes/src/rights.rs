@@ -4,7 +4,7 @@ use skep_store::Tables;
 
 use crate::error::Result;
 
-/// What a user may do. Calls without these rights are those of an administrator.
+/// The permissions of a restricted user. A call that carries no `Rights` is an administrator's.
 pub trait Rights: Send + Sync {
     /// Whether the user may list and restore the backups, or the kept data, of a stack's volume.
     fn may_use_backup(&self, tables: &Tables, stack: &str, volume: &str) -> bool;

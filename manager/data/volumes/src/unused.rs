@@ -21,7 +21,7 @@ use crate::{
 /// The volumes that nodes are asked about at a time.
 const INSPECTIONS_MAX: usize = 8;
 
-/// What the store says about a volume that nothing in the swarm uses.
+/// A volume that nothing in the swarm uses, according to the store.
 pub struct Candidate {
     name: String,
     node_id: String,
@@ -32,7 +32,7 @@ pub struct Candidate {
     is_node_removed: bool,
 }
 
-/// What keeps volumes from being unused.
+/// The mounts and operations that make a volume count as used.
 pub struct Uses {
     mounted: MountedNames,
     operations: Vec<VolumeOperation>,
@@ -185,6 +185,7 @@ mod tests {
         };
         let running = VolumeFacts { other_containers: vec!["c".into()], ..Default::default() };
         let stopped = VolumeFacts { stopped_containers: vec!["c".into()], ..Default::default() };
+
         for (service, facts, stack, expected) in [
             (Some("shop_db"), VolumeFacts::default(), "", true),
             (Some("shop_db"), VolumeFacts::default(), "shop", true),
@@ -205,6 +206,7 @@ mod tests {
                 is_pinned: true,
                 is_node_removed: false,
             };
+
             let found = candidate.judge(Ok(facts.clone()), stack);
             assert_eq!(found.is_some(), expected, "{service:?} {stack} {facts:?}");
         }

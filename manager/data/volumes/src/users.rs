@@ -32,7 +32,7 @@ use skep_store::Tables;
 
 use crate::error::{Result, VolumeError, refuse};
 
-/// Of a service without tasks, only so many slots are looked at.
+/// The most slots that are examined for a service without tasks.
 const IDLE_SLOTS_MAX: usize = 100;
 
 /// A task with volumes or backups, or of a data group. For a service without tasks, it is the one
@@ -70,7 +70,8 @@ impl User {
             && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
     }
 
-    /// What the backups of its service do with its data; `None` if it gets none.
+    /// Returns what the service's backup policy selects of this task's data, or `None` if the
+    /// service has no backups.
     pub fn selection(&self) -> Option<Selection> {
         let policy = self.policy.as_ref()?;
         Some(policy.select(self.task.spec.as_deref(), self.name(), self.task.slot))
@@ -96,7 +97,7 @@ pub fn all(tables: &Tables) -> Vec<User> {
     with_paths(tables, &[])
 }
 
-/// The same with the tasks that mount the host paths among these names.
+/// Returns the users in all services, including tasks that mount a host path in `names`.
 fn with_paths(tables: &Tables, names: &[String]) -> Vec<User> {
     tables.all::<Service>().flat_map(|service| in_service(tables, service, names)).collect()
 }
@@ -108,7 +109,8 @@ pub fn of_volumes(tables: &Tables, names: &[String], node_id: &str) -> Vec<User>
     users
 }
 
-/// The same with the other members of their data groups, which go where they go.
+/// Returns the users of some volumes or host paths on a node, and the other members of their data
+/// groups, which move with them.
 pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
     let direct = of_volumes(tables, names, node_id);
     let mut users = with_paths(tables, names);

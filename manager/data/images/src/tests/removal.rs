@@ -1,4 +1,4 @@
-//! What keeps a record or a file from being removed.
+//! Tests which references keep a record or a file from being removed.
 
 use skep_objects::swarm_images::HOST;
 use skep_proto::{
@@ -29,6 +29,7 @@ async fn an_image_stays_while_anything_may_need_it() {
         let world = World::new().await;
         let leader = &world.managers[0];
         let image = world.push(0, "shop", &["layer"]).await.unwrap();
+
         let task = Task { id: "t1".into(), spec: spec(&image).task, ..Default::default() };
         let previous_spec = Some(spec(&image));
         let service = Service { id: "s1".into(), previous_spec, ..Default::default() };
@@ -46,6 +47,7 @@ async fn an_image_stays_while_anything_may_need_it() {
             _ => {}
         }
         let _push = (user == "push").then(|| leader.0.removals.try_read().unwrap());
+
         advance(LEASE).await;
         assert_eq!(leader.remove_expired().await.is_err(), user.starts_with("newer"), "{user}");
         assert_eq!(world.records().is_empty(), user == "none", "{user}");

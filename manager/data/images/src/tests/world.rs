@@ -95,6 +95,7 @@ impl World {
         let now = move || UNIX_EPOCH + Duration::from_secs(1000) + began.elapsed() + *offset.lock();
         let store = Store::new(Arc::new(now.clone()), StdRng::seed_from_u64(1));
         let (network, folder) = (Arc::<Network>::default(), tempfile::tempdir().unwrap());
+
         let mut groups = Vec::new();
         let managers = Vec::from_iter((0..NODES.len()).map(|index| {
             let mut nodes = NODES;
@@ -110,6 +111,7 @@ impl World {
             })
         }));
         network.managers.get_or_init(|| managers.iter().map(|it| Arc::downgrade(&it.0)).collect());
+
         World {
             _solo: Box::new(lead_alone(&store)),
             store,

@@ -59,7 +59,8 @@ fn prepare_pin(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
     Ok(pins::update(tx, &VolumePin { data, ..pin })?)
 }
 
-/// What the operator had accepted then says nothing about the data that the node has now.
+/// Returns the state of pinned data after the swarm was restored from a backup. An operator's
+/// earlier acceptance is dropped, because it says nothing about the data that the node has now.
 fn restored(data: &PinnedData, has_skepd: bool) -> PinnedData {
     let state = match data.state() {
         state @ (State::Missing | State::Old | State::Other) => state,

@@ -131,6 +131,7 @@ impl Runner {
             &self.operation.volumes,
             &self.operation.node_id,
         );
+
         let mut images = BTreeSet::new();
         for user in users.iter().filter(|user| is_needed(user)) {
             let spec = user.service.spec.as_ref().and_then(|spec| spec.task.as_ref());
@@ -143,6 +144,7 @@ impl Runner {
                 ]);
             }
         }
+
         for [image, registry_auth] in images {
             self.show("pulling images").await?;
             let command = VolumeCommand {

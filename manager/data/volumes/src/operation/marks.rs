@@ -1,4 +1,4 @@
-//! What operations do with the identity of their data.
+//! Checks and updates the marks that identify a volume's data, during an operation.
 
 use skep_objects::task::{created_at, state};
 use skep_placement::{

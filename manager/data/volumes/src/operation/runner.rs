@@ -90,6 +90,7 @@ impl Runner {
         if result.is_err() && self.operation.kind() == Kind::Job {
             self.stop_job().await?;
         }
+
         self.write(|tx, operation| {
             let Err(error) = &result else {
                 return transitions::unlock(tx, operation, Phase::Done);
@@ -104,6 +105,7 @@ impl Runner {
             Ok(())
         })
         .await?;
+
         let VolumeOperation { volumes, message, .. } = &self.operation;
         let (kind, phase) = (self.operation.kind(), self.operation.phase());
         info!(
@@ -113,6 +115,7 @@ impl Runner {
             reason = message,
             "a volume operation has ended"
         );
+
         if (kind, phase) != (Kind::Snapshot, Phase::Done) {
             self.discard().await;
         }
@@ -273,7 +276,7 @@ fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<String> {
     })
 }
 
-/// What has become of the data, for the message of a failure.
+/// Describes the state and the location of the data after a failure, for the error message.
 fn whereabouts(tables: &Tables, operation: &VolumeOperation) -> String {
     let is_on_source = |name: &String| pins::is_pinned_on(tables, name, &operation.node_id);
     match (operation.kind(), operation.phase()) {

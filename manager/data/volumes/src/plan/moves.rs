@@ -69,7 +69,8 @@ impl Volumes {
         refuse(Vec::from_iter(reasons).join(". Also: "))
     }
 
-    /// The requested node, or else those that the constraints allow, by their free space.
+    /// Returns the candidate targets of a move: the requested node, or else the best nodes.
+    /// Reachable nodes that meet the constraints come first, ordered by free space.
     pub fn targets(
         &self,
         request: &MoveVolumesRequest,
@@ -79,6 +80,7 @@ impl Volumes {
         if !request.to_node_id.is_empty() {
             return vec![request.to_node_id.clone()];
         }
+
         let (view, samples) = (self.store.view(), self.reports.samples());
         let users = users::of_volumes(&view, &operation.volumes, &operation.node_id);
         let specs = users.iter().filter_map(|user| user.service.spec.as_ref()?.task.as_deref());
@@ -86,6 +88,8 @@ impl Volumes {
         let incoming = |node: &Node| {
             Vec::from_iter(planned.iter().filter(|other| other.to_node_id == node.id))
         };
+
+        // Exclude the source nodes, and nodes that already receive a volume of the same name.
         let mut nodes: Vec<&Node> =
             machines(&view).filter(|node| node_accepts_tasks(node)).collect();
         nodes.retain(|node| {
@@ -96,6 +100,8 @@ impl Volumes {
                     .flat_map(|other| &other.volumes)
                     .any(|name| operation.concerns(name))
         });
+
+        // Data that is planned to arrive on a node counts against its free space.
         nodes.sort_by_cached_key(|node| {
             let disk = samples.of_node(node).and_then(|report| report.disk.as_ref());
             let sizes = incoming(node).into_iter().map(|other| other.size_bytes);

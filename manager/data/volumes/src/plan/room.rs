@@ -51,6 +51,7 @@ fn check_volume(
             "node {hostname} has no volume {name}; if it is not needed, unpin it"
         ));
     }
+
     for (facts, host) in [(source, hostname), (target, to_hostname)] {
         if let Some(container) = facts.other_containers.first() {
             return refuse(format!(
@@ -58,11 +59,13 @@ fn check_volume(
             ));
         }
     }
+
     if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
         return refuse(format!(
             "volume {name} on {to_hostname} has data; --replace replaces that data, and the node keeps it for 'skep volume restore --kept'"
         ));
     }
+
     if source.id_mapping != target.id_mapping {
         return refuse(format!(
             "the engines on {hostname} and {to_hostname} differ in userns-remap, so the files would get wrong owners"

@@ -20,7 +20,7 @@ use skep_work::{Activity, Failure, Next, Worker, Workers};
 use self::{paths::Owner, rejections::Rejections};
 use crate::{Volumes, error::Result, identity::BACKOFF};
 
-/// What one worker does. Tasks are given by their IDs.
+/// The job of one worker. Tasks are given by their IDs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
     Paths(Owner),

@@ -43,7 +43,7 @@ impl Owner {
     }
 }
 
-/// What one pass has found out about the tasks of a service with the same paths.
+/// The findings of one pass for those tasks of a service that have the same host paths.
 struct Round {
     survey: Survey,
     candidates: Option<Vec<Candidate>>,

@@ -23,7 +23,8 @@ use crate::{error::Result, identity::Checked, operation::tasks_on};
 /// How long a node may take to answer if it has the container of an earlier task, which prevents
 /// the removal of the volume. It is shorter than the default restart delay.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same without such a container. That is enough for a restart of `skepd`.
+/// How long a node may take to answer if it has no container of an earlier task. This is long
+/// enough for a restart of `skepd`.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a task waits for the files of its release. A node changes them within a second or two.
 const FILES_TIMEOUT: Duration = Duration::from_secs(20);

@@ -40,7 +40,7 @@ const FRAME_BYTES: usize = 256 << 10;
 /// Stands for the release of a list while its files are being changed. No release has it.
 const UNFINISHED: &[u8] = b"-";
 
-/// What a merge does.
+/// The options of a merge of files into a volume.
 #[derive(Clone, Copy, Default)]
 pub struct MergeOptions {
     /// Only compare.
@@ -113,7 +113,8 @@ impl Volumes {
         self.merge(Lists { current, wanted, forced }, BTreeMap::new(), options).await
     }
 
-    /// Leaves out what it cannot change, because that must not prevent a rollback.
+    /// Restores the files of an earlier deployment in the stack's volumes. Skips whatever it cannot
+    /// change, because that must not prevent a rollback.
     pub async fn restore_files(
         &self,
         request: &RestoreFilesRequest,
@@ -125,6 +126,7 @@ impl Volumes {
             let files = record.and_then(|record| record.files).unwrap_or_default();
             (volume_files::of_stack(&view, &request.stack)?, files.volume_files)
         };
+
         let mut response = RestoreFilesResponse::default();
         for current in stored.into_iter().filter(|list| list.has_changed) {
             let name = current.volume.clone();
@@ -136,6 +138,7 @@ impl Volumes {
             if volume_files::changes(&current.files, &earlier.files, &[]).is_empty() {
                 continue;
             }
+
             let wanted = VolumeFiles {
                 files: volume_files::with_earlier_code(&current, &earlier.files),
                 release: Bytes::new(),
@@ -275,6 +278,7 @@ impl Volumes {
         if hosts.is_empty() {
             return Err(VolumeError::NotFound(name.to_owned()));
         }
+
         let encoded = Bytes::from(merge.encode_length_delimited_to_vec());
         let mut outcomes = Vec::new();
         for host in hosts {
@@ -283,12 +287,15 @@ impl Volumes {
                 outcomes.push(simulated(&merge.changes));
                 continue;
             }
+
             let frames = encoded.chunks(FRAME_BYTES).map(|frame| Ok(encoded.slice_ref(frame)));
             let input = stream::iter(Vec::from_iter(frames)).boxed();
             let command = VolumeCommand::new(Action::Merge, name, 0);
             let answer = self.execute(&host.id, command, input).await?;
             outcomes.push(Outcome::decode(&*answer).or_else(|error| refuse(error.to_string()))?);
         }
+
+        // A path is listed if any node reports it.
         let union = |paths: fn(&Outcome) -> &Vec<String>| {
             Vec::from_iter(BTreeSet::from_iter(outcomes.iter().flat_map(paths).cloned()))
         };

@@ -28,12 +28,12 @@ use crate::{
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What has become of a volume.
+/// The result of trying to remove one volume of a stack.
 enum Outcome {
     Removed(Option<u64>),
-    /// It stays, and the user may expect otherwise.
+    /// The volume was kept, although the user may expect its removal.
     Kept(String),
-    /// It is none of the stack's business.
+    /// The volume does not belong to the stack.
     Foreign,
 }
 

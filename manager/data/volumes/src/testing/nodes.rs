@@ -168,6 +168,7 @@ impl FakeNodes {
         let opened = self.repository.open();
         let mut content = opened.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let mut disk = self.disk(node);
+
         let incoming = match command.action() {
             Action::Dump => disk.writes,
             Action::Fetch => content.writes(&restic.snapshot_id),
@@ -199,6 +200,7 @@ impl FakeNodes {
             }
             _ => None,
         };
+
         if let Some(writes) = incoming {
             (disk.incoming, disk.is_transfer_lost) = (writes, false);
         }

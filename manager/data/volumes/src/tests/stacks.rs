@@ -83,6 +83,7 @@ async fn only_the_volumes_of_the_stack_are_removed() {
     swarm.create(of_project("shop_db").label(STICKY).volume("shop_plain")).await;
     swarm.create(service("other").volume("shop_used").replicas(0)).await;
     swarm.remove("shop_db").await;
+
     let request = RemoveStackVolumesRequest {
         stack: "shop".into(),
         own_names: vec!["shop_adopted".into(), "blog_data".into()],
@@ -90,6 +91,7 @@ async fn only_the_volumes_of_the_stack_are_removed() {
         dry_run: false,
     };
     let response = swarm.volumes.remove_of_stack(&request, owns, None).await.unwrap();
+
     let results = response.volumes.iter().map(|one| (one.name.as_str(), one.problem.is_empty()));
     assert_eq!(
         Vec::from_iter(results),

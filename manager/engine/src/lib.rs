@@ -1,10 +1,10 @@
-//! What a daemon does with the Docker Engine of its machine: [`local_engine`] pairs with it,
+//! A daemon's work with the Docker Engine of its machine: [`local_engine`] pairs with it,
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
-//! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
-//! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
-//! `overlays` probes other nodes through its overlay networks, and `published_ports` finds what
-//! blocks visitors. `machine` reboots, and stops tasks before a shutdown.
-//! `pace` slows all polling down while nothing happens.
+//! managers' calls to them. `disks` measures the engine's disk space, and `images` frees it.
+//! `volumes` reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
+//! `overlays` probes other nodes through the overlay networks, and `published_ports` finds what
+//! blocks visitors. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling
+//! down while nothing happens.
 
 #![forbid(unsafe_code)]
 

@@ -15,7 +15,8 @@ use crate::local_engine::unit;
 
 /// How long a node stays active after an event, or after a request of a manager.
 const ACTIVE_FOR: Duration = Duration::from_secs(60);
-/// Of containers, volumes, networks and images. Health checks cause other events all the time.
+/// The event actions that count as a change of containers, volumes, networks or images. Other
+/// actions are ignored, because health checks cause them all the time.
 const CHANGES: [&str; 6] = ["create", "start", "die", "destroy", "pull", "push"];
 /// Delay before subscribing to the engine's events again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(5);

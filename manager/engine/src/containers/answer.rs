@@ -80,17 +80,21 @@ impl Answerer {
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
+
         let call = command
             .call
             .filter(|_| command.images.is_none() && command.volume.is_none())
             .unwrap_or_default();
         self.check_access(call.operation())?;
+
         if let Some(restart) = command.machine {
             self.check_access(Operation::Unspecified)?;
             self.machine.restart(restart).await?;
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
+
+        // All remaining commands need the engine.
         if unit::is_stopped(self.engine.socket()).await {
             return Err(Status::unavailable(ENGINE_STOPPED));
         }
@@ -98,6 +102,7 @@ impl Answerer {
             return self.serve_images(images, sender).await;
         }
         if let Some(volume) = &command.volume {
+            // A dump runs a command in a container, so it needs the same checks as an exec.
             if volume.action() == Action::Dump {
                 let dump = volume.restic.clone().unwrap_or_default();
                 let exec = ContainerCall::new(&dump.task_id, Operation::CreateExec);
@@ -107,6 +112,7 @@ impl Answerer {
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
+
         let container_id = &match command.container_id {
             id if id.is_empty() && call.operation().is_for_one_off() => {
                 self.container_of_task(&call.task_id).await?
@@ -150,6 +156,8 @@ impl Answerer {
                 self.engine.pass(request::for_engine(&call, container_id)?).await.map_err(failed)?
             }
         };
+
+        // Attach and exec hijack the connection, which is then piped in both directions.
         match engine::take_hijacked(&mut response) {
             Some(upgrade) => {
                 let connection =

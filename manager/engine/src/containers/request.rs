@@ -40,6 +40,7 @@ pub fn for_engine(call: &ContainerCall, container_id: &str) -> Result<Request, S
         }
     };
     let id = checked_id(if kind == "exec" { &call.exec_id } else { container_id })?;
+
     let exec = call.exec.clone().unwrap_or_default();
     let size = <[u32; 2]>::try_from(exec.console_size).ok();
     let mut request = match call.operation() {
@@ -65,6 +66,7 @@ pub fn for_engine(call: &ContainerCall, container_id: &str) -> Result<Request, S
         ),
         _ => engine::get("/"),
     };
+
     let headers = match call.operation() {
         Operation::StartExec | Operation::Attach => vec![(CONNECTION, "Upgrade"), (UPGRADE, "tcp")],
         Operation::PutArchive => vec![(CONTENT_TYPE, "application/x-tar")],
@@ -73,6 +75,7 @@ pub fn for_engine(call: &ContainerCall, container_id: &str) -> Result<Request, S
     request
         .headers_mut()
         .extend(headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))));
+
     *request.method_mut() = method;
     *request.uri_mut() = format!("/{kind}/{id}/{action}?{}", call.query)
         .parse()

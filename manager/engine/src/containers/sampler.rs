@@ -63,7 +63,8 @@ pub async fn run(
         let started = Instant::now();
         let problem = |problem: String| NodeReport { problem, ..Default::default() };
         let mut next = if access == ContainerAccess::None {
-            // It makes no request, so a process that has ended counts as restarted.
+            // Without access, no request is sent to the engine, so an engine process that has ended
+            // counts as restarted.
             machine
                 .observe_engine(async { Ok(NodeReport::default()) })
                 .await
@@ -154,6 +155,8 @@ impl Sampler {
     async fn report(&mut self, report: &watch::Sender<NodeReport>) -> Result<NodeReport, ApiError> {
         let known = self.folders.take();
         let listed = self.list(report).await?;
+
+        // Fetch the counters of all task containers.
         let containers = listed.as_array().into_iter().flatten();
         let requests: Vec<_> = containers
             .filter_map(|one| {
@@ -162,6 +165,8 @@ impl Sampler {
             })
             .collect();
         let answers: Vec<_> = stream::iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
+
+        // Kill the containers that are confirmed to be broken, if that is allowed.
         if report.borrow().access() == ContainerAccess::All {
             let errors = answers
                 .iter()
@@ -170,6 +175,8 @@ impl Sampler {
                 broken::kill(&self.engine, &id).await;
             }
         }
+
+        // Usage is the difference from the previous sample.
         let samples = answers.into_iter();
         let samples =
             samples.filter_map(|(_, task_id, stats)| Some((task_id.to_owned(), stats.ok()??)));
@@ -181,6 +188,7 @@ impl Sampler {
             })
         };
         let tasks = self.previous.iter().filter_map(usage).collect();
+
         let folders = match known {
             Some(folders) => folders,
             None => Folders::of(&self.engine).await?,
@@ -189,6 +197,7 @@ impl Sampler {
         let anonymous_volumes = anonymous::in_list(&listed, &folders.data).await;
         let large_logs = large_logs::in_list(&listed, &folders.data).await;
         self.folders = Some(folders);
+
         Ok(NodeReport {
             tasks,
             disk,

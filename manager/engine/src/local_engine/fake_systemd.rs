@@ -11,7 +11,7 @@ use std::{
 
 #[derive(Clone, Default)]
 pub struct Systemd {
-    /// That of `docker.socket`.
+    /// The path on which `docker.socket` listens.
     pub engine_socket: PathBuf,
     pub is_engine_stopped: bool,
     pub is_shutting_down: bool,

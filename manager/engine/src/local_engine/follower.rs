@@ -29,7 +29,7 @@ use crate::published_ports::Dockerd;
 /// Timeout for an engine to leave: it first removes its tasks' containers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is known about the engine in the daemon's current swarm.
+/// The known state of the engine's membership in the daemon's current swarm.
 #[derive(Default)]
 struct Membership {
     /// The daemon's node ID.

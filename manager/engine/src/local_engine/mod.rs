@@ -52,7 +52,8 @@ use crate::{
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// The same while the engine has no events. It has some for both: it removes or creates networks.
+/// Replaces `CHECK_INTERVAL` while the engine sends no events. Both a reset and a join cause
+/// events, because the engine removes or creates networks.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Delay after the first failed pass. It doubles up to [`CHECK_INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -61,7 +62,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long `init`, `join` and `leave` wait for the engine. After that it follows in the
 /// background.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
-/// The same for `set-address`, for which the engine stops its containers and starts again.
+/// How long `set-address` waits for the engine, which stops its containers and restarts for it.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Which engine the daemon pairs with, and how.
@@ -76,7 +77,7 @@ pub struct EngineConfig {
     pub is_auto: bool,
     /// The daemon's socket for Docker's API, which tasks get in place of the engine's.
     pub api_socket: Option<PathBuf>,
-    /// What managers may do with the containers of its tasks.
+    /// The access that managers have to the containers of the engine's tasks.
     pub access: ContainerAccess,
 }
 
@@ -170,6 +171,8 @@ impl PairedEngine {
             let requests = *requested.borrow_and_update();
             let may_restart = self.may_restart.swap(false, Ordering::SeqCst);
             let result = follower.pass(&self.options, may_restart).await;
+
+            // Back off after failures.
             let (delay, next) = match &result {
                 Ok(()) => (CHECK_INTERVAL, RETRY_DELAY),
                 Err(Problem::StockLeader) => (LEADER_CHECK_INTERVAL, RETRY_DELAY),
@@ -177,6 +180,9 @@ impl PairedEngine {
             };
             retry_delay = next;
             let idle_delay = if result.is_ok() { IDLE_CHECK_INTERVAL } else { delay };
+
+            // Publish the outcome. A problem matters only while the daemon is in a swarm, or while
+            // the engine has yet to follow it out of one.
             let problem = result.err().and_then(|problem| match daemon.state() {
                 State::Active(_) => Some(problem.to_string()),
                 State::Inactive { reason: None } if self.config.follows => {
@@ -190,6 +196,7 @@ impl PairedEngine {
             }
             let (node_id, lacks_ipvs) = (follower.node_id(), follower.lacks_ipvs());
             self.outcome.send_replace(Outcome { requests, node_id, problem, lacks_ipvs });
+
             tokio::select! {
                 () = pace.wait(delay, idle_delay) => {}
                 _ = requested.changed() => {}

@@ -1,4 +1,4 @@
-//! What keeps the engine from being paired, and how to change that.
+//! The reasons why the engine cannot be paired, each with its remedy.
 
 use std::path::{Path, PathBuf};
 

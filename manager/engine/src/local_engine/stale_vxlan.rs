@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(15);
 /// An interface, as `ip -details -json link` prints it.
 #[derive(Debug, Deserialize, PartialEq)]
 struct Interface {
-    /// It tells two interfaces with the same name apart.
+    /// The kernel's interface index, which distinguishes two interfaces with the same name.
     ifindex: u32,
     ifname: String,
     flags: Vec<String>,

@@ -1,4 +1,4 @@
-//! What the engine has to do to follow the daemon.
+//! Decides the next step that the engine must take to follow the daemon.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ pub struct EngineInfo {
     pub containers_paused: u64,
 }
 
-/// What the engine reports about its own swarm.
+/// The engine's report about its own swarm membership.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineSwarm {

@@ -19,7 +19,8 @@ pub struct FakeEngine {
 }
 
 impl FakeEngine {
-    /// It gives the same answer to all requests. `answer` gets its data folder.
+    /// Starts a fake engine that gives the same answer to all requests. `answer` is called with the
+    /// engine's data folder.
     pub fn start(answer: fn(&Path) -> Value) -> FakeEngine {
         let folder = tempfile::tempdir().unwrap();
         let engine = Engine::new(&folder.path().join("socket"));

@@ -104,7 +104,7 @@ impl Machine {
         if unit::is_shutting_down().await {
             return Ok(());
         }
-        // It may have started since the last report. The next one makes the leader wait.
+        // A program may have started since the last report. The next report makes the leader wait.
         if let Some(program) = busy_program().await {
             return Err(Status::unavailable(format!("{program} is running")));
         }

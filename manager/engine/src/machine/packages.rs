@@ -1,5 +1,5 @@
-//! What the machine's packages mean for a reboot: whether they need one, and whether it would
-//! interrupt their installation or another program.
+//! Checks whether the machine's packages need a reboot, and whether a reboot would interrupt their
+//! installation or another program.
 
 use std::{
     fs::{self, File},

@@ -1,6 +1,6 @@
-//! What `skep-shutdown.service` runs before systemd stops Docker. It lets the daemon empty the
-//! machine, and then stops the remaining tasks with their full time. The second step needs neither
-//! a daemon nor a leader.
+//! The command that `skep-shutdown.service` runs before systemd stops Docker. It lets the daemon
+//! drain the machine, and then stops the remaining tasks with their full stop time. The second step
+//! needs neither a daemon nor a leader.
 
 use std::{
     path::{Path, PathBuf},
@@ -102,7 +102,7 @@ pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> 
         let path = format!("/containers/{id}/stop?t={}", time.as_secs());
         let stopped = engine.call(engine::post(&path, &Value::Null), time + KILL_TIMEOUT).await;
         match stopped {
-            // It has stopped by itself, or the leader has stopped it.
+            // The container has already stopped by itself, or the leader has stopped it.
             Err(error) if !error.status().is_server_error() => Ok(()),
             stopped => stopped.map(drop).with_context(|| format!("cannot stop {name}")),
         }

@@ -1,5 +1,5 @@
-//! What the local engine knows about an overlay network: its peers, and the addresses that their
-//! load balancers really have.
+//! The local engine's view of an overlay network: its peers, and the actual addresses of their load
+//! balancers.
 
 use std::net::Ipv4Addr;
 

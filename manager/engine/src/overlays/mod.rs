@@ -58,7 +58,7 @@ pub async fn run(
             result.failures.extend(network.failures);
         }
         unreachable.keep_confirmed(&mut result.failures, started);
-        // It is sent with the next sample.
+        // The result is sent with the next sample.
         report.send_if_modified(|report| {
             if let Some(overlays) = &mut report.overlays {
                 *overlays = result;

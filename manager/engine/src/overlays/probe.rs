@@ -28,7 +28,7 @@ const PACKET_BYTES_MAX: u32 = 65_535;
 const ATTEMPTS: usize = 4;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What became of a packet.
+/// The result of sending one probe packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
     Arrived,

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, net::Ipv4Addr, process::Command};
 
 /// The chain for ports in the mode `host`, in the tables `nat` and `filter`.
 pub const HOST_CHAIN: &str = "DOCKER";
-/// The same for the mode `ingress`.
+/// The chain for ports in the mode `ingress`, in the tables `nat` and `filter`.
 pub const INGRESS_CHAIN: &str = "DOCKER-INGRESS";
 /// Only the legacy backend of iptables lists its tables here.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
@@ -30,7 +30,7 @@ pub struct Connection<'a> {
     /// [`HOST_CHAIN`] or [`INGRESS_CHAIN`].
     pub chain: &'a str,
     pub uplink: &'a str,
-    /// It leaves through one of them.
+    /// The bridges through one of which the packet leaves.
     pub bridges: &'a [&'a str],
 }
 
@@ -47,7 +47,7 @@ impl Rules {
     pub fn parse(text: &str, legacy_tables: &str) -> Option<Rules> {
         let may_use_other_backend = legacy_tables.lines().any(|table| table == "nat")
             && !text.lines().any(|line| line.starts_with(":DOCKER "));
-        // It skips a table to which `nft` has added a rule that it cannot express.
+        // The listing omits a table to which `nft` has added a rule that iptables cannot express.
         let is_incomplete = text.lines().any(|line| line.starts_with("# Table "));
         if may_use_other_backend || is_incomplete {
             return None;

@@ -238,6 +238,7 @@ mod tests {
         };
         let listener = UnixListener::bind(engine.socket()).unwrap();
         tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+
         let (mut client, mut server) = UnixStream::pair().unwrap();
         let duplicate = client.try_clone().unwrap().into();
         tokio::spawn(async move {
@@ -247,6 +248,7 @@ mod tests {
                 sleep(PAUSE_MIN + PAUSE_MIN / 2).await;
             }
         });
+
         let polling = Polling::default();
         let closing = until_between_polls(&duplicate, &engine, &polling);
         timeout(Duration::from_secs(60), closing).await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! What the engine reports about its containers and its swarm.
+//! Queries the engine about its containers and its swarm.
 
 use std::{collections::HashMap, path::PathBuf};
 

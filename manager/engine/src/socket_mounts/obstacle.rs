@@ -19,7 +19,7 @@ pub enum Obstacle {
     NoAccess(u32),
     #[error("cannot {action}: {error}{}", hint(.error))]
     System { action: &'static str, error: io::Error },
-    /// What the helper process printed.
+    /// The helper process failed, with this output.
     #[error("{0}")]
     Helper(String),
 }

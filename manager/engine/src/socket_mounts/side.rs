@@ -27,7 +27,7 @@ impl SwarmApi {
     /// deleted socket.
     pub fn side(self, source: Side, present: Option<Side>) -> Side {
         match self {
-            // It never gets more rights while it runs.
+            // A running container never gains rights, so the discovery socket is never replaced.
             _ if source == Side::Discovery || present == Some(Side::Discovery) => Side::Discovery,
             SwarmApi::Skep => Side::Skep,
             SwarmApi::Engine => Side::Engine,

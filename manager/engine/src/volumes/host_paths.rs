@@ -111,13 +111,18 @@ pub fn create_without_links(path: &Path) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let (mut parent, mut walked): (OwnedFd, _) =
         (open("/", flags, mode)?, Path::new("/").to_owned());
+
     for component in path.components().filter(|component| *component != Component::RootDir) {
         let Component::Normal(name) = component else {
             return Err(io::Error::other("the path has '..'; write it without"));
         };
+
+        // Symbolic links are followed only directly below `/` and `/var`, which belong to the
+        // system.
         let is_system = walked == Path::new("/") || walked == Path::new("/var");
         let flags = if is_system { flags } else { flags | OFlags::NOFOLLOW };
         walked.push(name);
+
         let is_new = match mkdirat(&parent, name, mode) {
             Err(Errno::EXIST) => false,
             created => created.map(|()| true)?,
@@ -129,6 +134,7 @@ pub fn create_without_links(path: &Path) -> io::Result<()> {
             )),
             error => error.into(),
         })?;
+
         if is_new {
             fchmod(&folder, mode)?;
             fsync(&parent)?;

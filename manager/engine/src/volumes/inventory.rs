@@ -83,18 +83,23 @@ impl Volumes {
         if unit::is_stopped(self.docker.0.socket()).await {
             return Err(Status::unavailable("the engine is stopped"));
         }
+
+        // Report only named local volumes that are neither temporary nor kept data.
         let (temporary, mut volumes): (Vec<_>, Vec<_>) =
             self.docker.volumes().await?.into_iter().partition(is_temporary);
         let kept = self.kept.among(&volumes).await?;
         volumes.retain(|volume| volume.is_local() && !is_anonymous(&volume.name));
         volumes.retain(|volume| kept.iter().all(|one| one.name != volume.name));
         volumes.sort_by(|one, other| one.name.cmp(&other.name));
+
         let (volumes, marks) = blocking(move || {
             let mark = |volume: &Volume| super::marks::read(volume.folder().ok()?).ok();
             let marks = Vec::from_iter(volumes.iter().map(mark));
             Ok((volumes, marks))
         })
         .await?;
+
+        // Sizes are not measured here, so they are carried over from the previous report.
         self.report.send_if_modified(|report| {
             let known = report.volumes.iter().flat_map(|old| &old.volumes);
             let sizes: HashMap<_, _> =
@@ -111,6 +116,7 @@ impl Volumes {
             };
             report.volumes.replace(new) != report.volumes
         });
+
         Ok(Inventory { volumes, temporary, kept })
     }
 

@@ -1,4 +1,4 @@
-//! What the engine has under the names that a stack is about to use.
+//! Finds existing objects on the engine with the names that a stack is about to use.
 
 use serde_json::json;
 use skep_objects::labels::COMPOSE_PROJECT;

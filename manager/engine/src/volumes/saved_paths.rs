@@ -91,7 +91,7 @@ impl Volumes {
         self.on_host(move || Staged::new(path)).await
     }
 
-    /// It can be repeated.
+    /// Moves the staged data of a transfer into its host path. Safe to repeat.
     pub(super) async fn commit_path(&self, transfer: Arc<Transfer>, id: u64) -> Result<(), Status> {
         let incomplete = self.incomplete_paths();
         let commit = move || {
@@ -219,7 +219,8 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         let folder = std::mem::take(&mut self.folder);
-        // It may have millions of files. The next restore removes what is left.
+        // The folder may hold millions of files, so a thread deletes it. The next restore removes
+        // whatever is left.
         if !folder.as_os_str().is_empty() && fs::remove_dir(&folder).is_err() {
             let _ = std::thread::Builder::new().spawn(move || fs::remove_dir_all(folder));
         }

@@ -1,4 +1,5 @@
-//! What a node remembers between the commands of a transfer. A restart of `skepd` ends them all.
+//! The state that a node keeps between the commands of a transfer. A restart of `skepd` ends all
+//! transfers.
 
 use std::{
     collections::HashMap,
@@ -42,14 +43,14 @@ pub enum Incoming {
     /// There is none, or a command has failed halfway.
     #[default]
     None,
-    /// It is in the temporary volume.
+    /// The data is in the temporary volume.
     Open(Box<Target>),
-    /// It is kept data that is being restored.
+    /// The data is kept data that is being restored.
     Kept(Box<Held>),
     /// This file in the temporary volume has the output of a command, or the copy of a host path
     /// that is a file. It can only be saved.
     Dump(PathBuf),
-    /// It is the restored data of a host path, on the disk of that path.
+    /// The data is the restored content of a host path, staged on the disk of that path.
     Staged(Box<Staged>),
     /// The volume has it.
     Committed,
@@ -113,7 +114,7 @@ impl Transfers {
         if spare.created_at.elapsed() >= COPY_AGE_MAX {
             return None;
         }
-        // It is incomplete until the new transfer says otherwise.
+        // The copy counts as incomplete until the new transfer marks it as reusable.
         Some(self.insert(name, Transfer { id, reusable: Default::default(), ..spare }))
     }
 

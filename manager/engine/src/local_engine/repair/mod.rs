@@ -89,6 +89,9 @@ impl Repair {
             *self = Repair::default();
             return Ok(false);
         };
+
+        // Fix the engine's files. A wrong address is fixed at once, and other faults only if they
+        // last.
         let failed = |error: anyhow::Error| Problem::NotRepaired {
             fault: fault.clone(),
             error: format!("{error:#}"),
@@ -103,6 +106,8 @@ impl Repair {
             }
             Fault::Start(_) => {}
         }
+
+        // The repair takes effect only when the engine restarts.
         if !restart.is_allowed(engine) || !unit::has_unit(socket) || self.restarts >= RESTARTS_MAX {
             return Err(Problem::NeedsRestart(fault));
         }

@@ -1,4 +1,4 @@
-//! What a visitor's browser would refuse in a chain. Pure.
+//! Finds the faults in a certificate chain that a visitor's browser would reject. Does no I/O.
 //!
 //! The root is not judged: visitors may trust a private CA that this machine does not know.
 

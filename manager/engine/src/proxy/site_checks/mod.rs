@@ -120,6 +120,8 @@ impl SiteChecks {
             let has_room = open.len() < OPEN_REQUESTS_MAX;
             let due_at = {
                 let mut state = self.state.lock();
+
+                // Copy the current results into the report.
                 let failures = state.schedule.failures();
                 report.send_if_modified(|report| {
                     std::mem::replace(&mut report.site_failures, failures) != report.site_failures
@@ -135,6 +137,8 @@ impl SiteChecks {
                     let address = &mut report.silent_proxy_address;
                     std::mem::replace(address, silent) != *address
                 });
+
+                // Start the checks that are due.
                 match state.target.clone().filter(|_| has_room) {
                     Some(target) => {
                         let started = state.schedule.start(Instant::now());
@@ -144,6 +148,7 @@ impl SiteChecks {
                     None => None,
                 }
             };
+
             tokio::select! {
                 () = self.changed.notified() => {}
                 () = sleep_until(due_at.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL)) => {}

@@ -23,7 +23,7 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 const FAILED_STATUSES: [u32; 4] = [500, 502, 503, 504];
 const NOT_FOUND: u32 = 404;
 const BAD_GATEWAY: u32 = 502;
-/// The same as the proxy's.
+/// The timeout for opening a connection. It equals the proxy's own.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const USER_AGENT: &str = "skep-site-check";
 
@@ -43,8 +43,8 @@ pub fn connect_published(addr: SocketAddr, name: &str) -> Option<Stream> {
     (!is_silent).then_some(stream)
 }
 
-/// What is wrong with the site, if anything. Without a connection, the request goes to `port` of
-/// the loopback address.
+/// Requests the site, and returns its failure, if any. Without an open connection, the request goes
+/// to `port` on the loopback address.
 pub fn failure(connected: Option<Stream>, port: u16, check: &SiteCheck) -> Option<SiteFailure> {
     // They become part of the request, so the leader's word is not enough.
     let (name, path) = (host_name(&check.name).ok()?, check_path(&check.path).ok()??);

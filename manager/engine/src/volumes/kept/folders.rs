@@ -29,8 +29,8 @@ struct Record {
     after: Description,
 }
 
-/// What the folder of a kept volume holds. `None` means that nothing needs it. Data without a
-/// readable record is an error, and is never deleted.
+/// Reads the description of the data in a kept volume's folder. `None` means that nothing needs the
+/// folder. Data without a readable record is an error, and is never deleted.
 pub fn read(kept: &Path) -> io::Result<Option<Description>> {
     if kept.with_file_name(DELETED_FILE).try_exists()? || is_empty(kept)? {
         return Ok(None);

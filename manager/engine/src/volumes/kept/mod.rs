@@ -108,7 +108,8 @@ impl KeptVolumes {
         self.among(&volumes).await
     }
 
-    /// The same for a list that the caller has. A volume whose record is unreadable is left out.
+    /// Returns the kept volumes among `volumes`: first the leftovers, and then the oldest. A volume
+    /// whose record is unreadable is left out.
     pub async fn among(&self, volumes: &[Volume]) -> Result<Vec<Kept>, Status> {
         let mut named = Vec::new();
         for volume in volumes.iter().filter(|volume| is_generated_name(PREFIX, &volume.name)) {

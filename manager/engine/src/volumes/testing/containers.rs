@@ -23,11 +23,11 @@ use serde_json::{Value, json};
 use skep_engine_api::server::engine::Engine;
 use tokio::time::sleep;
 
-/// What the main process of a container does.
+/// The simulated behaviour of a container's main process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
     Works,
-    /// It runs, and all commands in it fail.
+    /// The process runs, but all commands in the container fail.
     Hangs,
     Exits,
     ExitsAfterCommand,

@@ -1,4 +1,4 @@
-//! What keeps a node from replacing or deleting data.
+//! Tests the cases in which a node refuses to replace or delete data.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What a stack no longer needs after a deployment. Plans list it, and the end of the rollout
-//! removes it.
+//! Finds the objects that a stack no longer needs after a deployment. Plans list them, and the end
+//! of the rollout removes them.
 
 use std::{collections::BTreeSet, sync::Arc};
 

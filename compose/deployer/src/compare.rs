@@ -34,8 +34,8 @@ pub fn written_spec(tables: &Tables, service: &Service) -> ServiceSpec {
     spec
 }
 
-/// What must be done with `live` so that it has the spec `wanted`, which is completed with what no
-/// file can say.
+/// Decides how to bring `live` to the spec `wanted`. Also completes `wanted` with the live values
+/// that a file cannot express.
 pub fn action(swarm: Swarm<'_>, wanted: &mut ServiceSpec, live: Option<&Service>) -> ChangeAction {
     let Some(live) = live else { return ChangeAction::Create };
     let own = written_spec(swarm.tables, live);
@@ -147,13 +147,17 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     if !stays_stopped {
         autoscale::keep_replicas(spec, autoscale::replicas(live));
     }
+
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };
     task.force_update = live_task.force_update;
     let (Some(container), Some(live)) = (container(task), live_task.container()) else { return };
+
     keep_stored_forms(container, live);
     if container.pull_options.is_none() {
         container.pull_options.clone_from(&live.pull_options);
     }
+
+    // If the image is the same, keep its digest and its platforms.
     let Some(digest) = ImageReference::parse(&live.image).and_then(|image| image.digest) else {
         return;
     };
@@ -164,6 +168,7 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     if pinned(&container.image) != pinned(&live.image) {
         return;
     }
+
     container.image.clone_from(&live.image);
     let platforms = live_task.placement.iter().flat_map(|placement| &placement.platforms);
     let platforms: Vec<_> = platforms.cloned().collect();

@@ -48,11 +48,13 @@ pub(crate) fn indexes(services: &[StackService]) -> HashMap<&str, usize> {
         .collect()
 }
 
-/// The indexes of the services, each after those that it depends on. Fails if some could never
-/// start. A dependency that is not deployed, as when its profile is not active, does not count.
+/// Returns the indexes of the services, each after those that it depends on. Fails if some could
+/// never start. A dependency that is not deployed, as when its profile is not active, does not
+/// count.
 pub(crate) fn start_order(services: &[StackService]) -> Result<Vec<usize>, Refused> {
     let indexes = indexes(services);
     let name_at = |index: usize| name(services[index].spec.as_ref());
+
     let mut awaited = vec![0_usize; services.len()];
     let mut dependents = vec![Vec::new(); services.len()];
     for (index, service) in services.iter().enumerate() {
@@ -70,6 +72,8 @@ pub(crate) fn start_order(services: &[StackService]) -> Result<Vec<usize>, Refus
             dependents[other].push(index);
         }
     }
+
+    // Sort topologically: a service is added once all its dependencies have been.
     let mut order: Vec<usize> = (0..services.len()).filter(|index| awaited[*index] == 0).collect();
     let mut next = 0;
     while let Some(&started) = order.get(next) {
@@ -84,6 +88,8 @@ pub(crate) fn start_order(services: &[StackService]) -> Result<Vec<usize>, Refus
     if order.len() == services.len() {
         return Ok(order);
     }
+
+    // The remaining services are in a cycle, or wait for one.
     let blocked = (0..services.len()).filter(|index| awaited[*index] > 0);
     let names = listed(blocked.map(|index| name_at(index).to_owned()).collect(), ", ");
     Err(Refused(format!("services wait for each other: {names}; change their depends_on")))

@@ -70,7 +70,8 @@ impl Controller {
         Controller { stack: stack.to_owned(), running: None, waits_for_files: false }
     }
 
-    /// The same for a caller that makes the `file_changes` of deployments, and then removes them.
+    /// Creates a controller that waits for its caller to apply the `file_changes` of each
+    /// deployment, and to remove them from the record.
     pub fn with_files(stack: &str) -> Controller {
         Controller { waits_for_files: true, ..Controller::new(stack) }
     }
@@ -84,6 +85,8 @@ impl Controller {
             self.running = None;
             return remove_stale(tables, &self.stack).map(Some);
         }
+
+        // The oldest unfinished deployment runs.
         let mut unfinished = all.into_iter().filter(is_unfinished);
         let Some(stored) = unfinished.next() else {
             self.running = None;
@@ -92,6 +95,8 @@ impl Controller {
         let successor = unfinished.next().map(|next| next.number);
         let mut deployment = stored.clone();
         let mut writes = Vec::new();
+
+        // A deployment that starts is resolved again. If that changes it, those writes come first.
         let waits_for_files = self.waits_for_files;
         let begun = self.running_for(swarm, &stored, now.instant).and_then(|running| {
             let changes = if running.is_resolved { Vec::new() } else { resolve(swarm, &stored)? };
@@ -114,6 +119,8 @@ impl Controller {
             }
         };
         running.is_resolved = true;
+
+        // No service changes until the caller has changed the files.
         running.needs_files =
             waits_for_files && !stored.file_changes.is_empty() && !running.rollout.is_refused();
         if running.needs_files {
@@ -121,6 +128,7 @@ impl Controller {
             return Ok(Some(writes));
         }
         deployment.file_changes.clear();
+
         if let Some(outcome) =
             running.rollout.step(swarm, &mut deployment, successor, now.instant, &mut writes)
         {
@@ -128,6 +136,9 @@ impl Controller {
             writes.extend(finish(tables, deployment, outcome, now.time)?);
             return Ok(Some(writes));
         }
+
+        // Store the record when it starts or has changed a service. Mere progress is stored only
+        // every `PROGRESS_INTERVAL`.
         let has_started = stored.state() == DeploymentState::Queued;
         if has_started {
             deployment.has_copy = true;
@@ -295,7 +306,7 @@ fn finish(
     let mut history = History::read(tables, &deployment.stack)?;
     let is_this = |record: &Record| record.deployment.number == deployment.number;
     if let Some(record) = history.records.iter_mut().find(|record| is_this(record)) {
-        // It stays active until the last write, so that it is not dropped.
+        // The record stays active until the last write, so that it is not pruned.
         record.deployment.has_worked = deployment.has_worked;
     }
     let dropped = history.take_oldest(tables);

@@ -60,7 +60,7 @@ pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     writes.extend(history.incomplete_removals());
     writes.extend(crate::project::removal(tables, stack)?);
     let unused = Unused::find(tables, stack, &history, &content, &[], true);
-    // What no deployment has used may be declared by a file that another tool deploys.
+    // Keep objects that no deployment has used: a file that another tool deploys may declare them.
     let used: BTreeSet<_> = dropped
         .iter()
         .filter_map(|record| record.content(tables))

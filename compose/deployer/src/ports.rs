@@ -46,6 +46,7 @@ pub fn check<'s>(
     wanted: &[&'s ServiceSpec],
     changes: impl Fn(&Service) -> bool,
 ) -> Result<Vec<(&'s str, &'s str)>, Refused> {
+    // The wanted specs must not conflict with each other.
     let mut claims: HashMap<_, Vec<(&str, PortConfig)>> = HashMap::new();
     for spec in wanted {
         let own = name(Some(spec));
@@ -60,6 +61,9 @@ pub fn check<'s>(
             others.push((own, port));
         }
     }
+
+    // A port that another service holds can move only if this deployment makes it give that port
+    // up.
     let specs: HashMap<&str, &ServiceSpec> =
         wanted.iter().map(|spec| (name(Some(spec)), *spec)).collect();
     let mut moves = Vec::new();
@@ -83,6 +87,7 @@ pub fn check<'s>(
             }
         }
     }
+
     moves.sort_unstable();
     moves.dedup();
     Ok(moves)

@@ -12,7 +12,7 @@ use skep_store::{By, Object, Tables};
 
 use crate::{Refused, swarm::name_of};
 
-/// What a service can refer to.
+/// A kind of object that a service can refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Target {
     Network,
@@ -81,7 +81,8 @@ impl Lookup for Directory {
     }
 }
 
-/// The same spec with names alone, so that specs can be compared and stored.
+/// Returns a copy of the spec that refers to objects only by name, so that specs can be compared
+/// and stored.
 pub fn by_name(spec: &ServiceSpec, objects: &impl Lookup) -> ServiceSpec {
     let to_name = |target: Target, id: &mut String| {
         if let Some(name) = objects.name(target, id) {
@@ -106,7 +107,8 @@ pub fn by_name(spec: &ServiceSpec, objects: &impl Lookup) -> ServiceSpec {
     spec
 }
 
-/// The same spec with the IDs that the managers want. Fails for an object that does not exist.
+/// Returns a copy of the spec with the object IDs that the managers require. Fails if an object
+/// does not exist.
 pub fn by_id(spec: &ServiceSpec, objects: &impl Lookup) -> Result<ServiceSpec, Refused> {
     let service = spec.annotations.as_ref().map_or("", |a| &a.name);
     let id_of = |target: Target, name: &str| {
@@ -117,6 +119,7 @@ pub fn by_id(spec: &ServiceSpec, objects: &impl Lookup) -> Result<ServiceSpec, R
             ))
         })
     };
+
     let mut spec = spec.clone();
     for network in &mut spec.networks {
         network.target = id_of(Target::Network, &network.target)?;
@@ -125,6 +128,7 @@ pub fn by_id(spec: &ServiceSpec, objects: &impl Lookup) -> Result<ServiceSpec, R
     for network in &mut task.networks {
         network.target = id_of(Target::Network, &network.target)?;
     }
+
     if let Some(container) = container(task) {
         for secret in &mut container.secrets {
             secret.secret_id = id_of(Target::Secret, &secret.secret_name)?;
@@ -139,7 +143,7 @@ pub fn by_id(spec: &ServiceSpec, objects: &impl Lookup) -> Result<ServiceSpec, R
     Ok(spec)
 }
 
-/// The same spec without references to objects that do not exist yet.
+/// Returns a copy of the spec without references to objects that do not exist yet.
 pub fn without_missing(spec: &ServiceSpec, objects: &impl Lookup) -> ServiceSpec {
     let exists = |target: Target, name: &str| objects.id(target, name).is_some();
     let mut spec = spec.clone();
@@ -196,7 +200,7 @@ pub fn names_used(spec: &ServiceSpec) -> NamesUsed {
     NamesUsed { networks, secrets, configs }
 }
 
-/// What a service refers to.
+/// The names of the objects that a service refers to.
 pub struct NamesUsed {
     pub networks: Vec<String>,
     pub secrets: Vec<String>,

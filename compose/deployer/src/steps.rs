@@ -25,7 +25,7 @@ use crate::{
     references::container,
 };
 
-/// What a command says about a rollback of a service that has steps.
+/// The notice that commands print for a rollback of a service that has steps.
 pub const NOT_IN_ROLLBACKS: &str =
     "a rollback runs no pre_start step, and does not undo what one has changed";
 
@@ -42,6 +42,7 @@ pub fn is_step(spec: &ServiceSpec) -> bool {
 
 /// Completes the steps of a file with what no file can say, and lists them in their services.
 pub(crate) fn complete(swarm: Swarm<'_>, services: &mut [StackService]) -> Result<(), Refused> {
+    // Pair each step with its service.
     let indexes = indexes(services);
     let mut pairs = Vec::new();
     for (index, spec) in
@@ -56,6 +57,8 @@ pub(crate) fn complete(swarm: Swarm<'_>, services: &mut [StackService]) -> Resul
         })?;
         pairs.push((*found, index));
     }
+
+    // Complete the steps of each service, and record them in its label.
     pairs.sort_unstable();
     for steps in pairs.chunk_by(|one, other| one.0 == other.0) {
         let mut service = services[steps[0].0].spec.clone().unwrap_or_default();
@@ -184,7 +187,7 @@ impl Steps {
         Steps { is_rollback, submitted_at: at.filter(|_| may_have_worked) }
     }
 
-    /// What a plan shows for a step.
+    /// Returns the action that a plan shows for a step.
     pub fn planned(
         self,
         swarm: Swarm<'_>,
@@ -221,10 +224,10 @@ impl Steps {
         Some(if is_obsolete { ChangeAction::Remove } else { ChangeAction::Keep })
     }
 
-    /// What must be done with the job of a step that is not skipped.
+    /// Decides the action for the job of a step that is not skipped.
     ///
-    /// Its count of forced updates is a mark for the change of the service that it has run for. So
-    /// it does not run again when that change is retried, as after the failure of a later step.
+    /// The job's count of forced updates identifies the change of the service that it has run for.
+    /// So it does not run again when that change is retried, as after the failure of a later step.
     pub fn action(
         self,
         swarm: Swarm<'_>,

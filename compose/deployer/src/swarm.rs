@@ -27,11 +27,11 @@ pub struct Swarm<'s> {
     pub tables: &'s Tables,
     /// How many tasks a global service or job should have.
     pub desired_tasks: &'s (dyn Fn(&Service) -> u64 + Sync),
-    /// What visitors get from the sites of a service.
+    /// Returns the state of a service's sites, as visitors see them.
     pub sites: &'s (dyn Fn(&Service) -> SiteState + Sync),
 }
 
-/// What the nodes get when they request the sites of a service through their proxies.
+/// The result of the nodes' requests to the sites of a service, through their proxies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SiteState {
     /// The service has no site, or no node requests it.

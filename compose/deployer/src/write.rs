@@ -38,7 +38,7 @@ impl Write {
         Write::Optional(Box::new(self))
     }
 
-    /// What it does, for an error: `create service web`.
+    /// Describes the write for an error message, such as `create service web`.
     pub fn describe(&self) -> String {
         let payload =
             |verb, payload: &Payload| format!("{verb} {} {}", payload.kind.noun(), payload.name);

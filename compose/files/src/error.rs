@@ -62,7 +62,7 @@ pub struct Note {
     /// file.
     pub field: String,
     pub reason: String,
-    /// What to write instead. Empty if there is nothing.
+    /// Advice on what to write instead. Empty if there is none.
     pub instead: String,
 }
 

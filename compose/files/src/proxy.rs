@@ -12,7 +12,7 @@ use skep_objects::{
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
 const ON_MANAGERS: &str = "node.role==manager";
 
-/// What can be chosen in the file.
+/// The options of the generated stack file for the proxy.
 #[derive(Default)]
 pub struct ProxyFile<'f> {
     pub image: Option<&'f str>,
@@ -26,7 +26,8 @@ pub struct ProxyFile<'f> {
 }
 
 impl ProxyFile<'_> {
-    /// It rotates its files. With Docker's default, an access log grows until the disk is full.
+    /// The log driver for access logs, which rotates its files. With Docker's default, an access
+    /// log grows until the disk is full.
     pub const ACCESS_LOG_DRIVER: &'static str = "local";
 
     /// The file, for `stack deploy`.

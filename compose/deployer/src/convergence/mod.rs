@@ -116,7 +116,7 @@ pub struct SlotProgress {
     pub label: String,
     /// The state of the task that counts there, if there is one.
     pub state: Option<TaskState>,
-    /// What went wrong there last, or keeps the task waiting.
+    /// The slot's latest error, or the reason why its task waits.
     pub trouble: String,
 }
 
@@ -150,6 +150,7 @@ pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
             ..Progress::default()
         };
     }
+
     let counted = match &spec.mode {
         Some(Mode::Replicated(replicated)) => {
             let label = |slot: u64| format!("{slot}/{}", replicated.replicas);
@@ -164,6 +165,7 @@ pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
         Some(Mode::ReplicatedJob(job)) => of_job(observed, service, Some(job.total_completions)),
         Some(Mode::GlobalJob(_)) | None => of_job(observed, service, None),
     };
+
     if let Some(message) = step_message(service) {
         return of_canary_step(counted, observed, service, message);
     }
@@ -497,7 +499,7 @@ fn compared(spec: &Option<Interned<TaskSpec>>) -> Interned<TaskSpec> {
     spec
 }
 
-/// What went wrong last: what a task waits for, or how the last one that failed ended.
+/// Returns the latest error among the tasks: why a task waits, or how the last failed one ended.
 fn trouble(tasks: &[&Task]) -> String {
     let text = |task: &&&Task| task.status.as_ref().is_some_and(|s| !s.err.is_empty());
     let newest = tasks.iter().filter(text).max_by_key(|task| (is_wanted(task), created_at(task)));

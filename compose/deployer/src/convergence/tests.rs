@@ -154,6 +154,7 @@ fn a_service_whose_tasks_ended_for_good_is_stuck() {
         "overall progress: 0 out of 2 tasks",
         "stuck: 2 of 2 tasks ended and are not restarted by the restart policy: exit 1",
     );
+
     let again = task(1, NEW, TaskState::Ready, TaskState::Ready);
     check(
         replicated(1),
@@ -161,6 +162,7 @@ fn a_service_whose_tasks_ended_for_good_is_stuck() {
         "overall progress: 0 out of 1 tasks",
         "going",
     );
+
     let slots = assess(
         &service_state(
             replicated(1),

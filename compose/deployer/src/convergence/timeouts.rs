@@ -15,10 +15,11 @@ pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
 const FAILURES_MAX: usize = 3;
 /// How long a service whose tasks keep failing may take to converge all the same.
 const FAILING_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for a job. Others wait for it, so it fails sooner.
+/// How long a job whose tasks keep failing may still take to complete. It fails sooner than a
+/// service, because others wait for it.
 const FAILING_JOB_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the timeouts of one wait depend on.
+/// The progress and failure history from which the timeouts of one wait are computed.
 #[derive(Default)]
 pub struct Timeouts {
     /// The spec that `ready_max` is for. A rollback counts from the beginning.

@@ -65,7 +65,7 @@ impl Configs {
             .unwrap_or(DeploymentState::Started)
     }
 
-    /// What their labels say about the deployment.
+    /// Reconstructs the deployment's record from the labels of its configs.
     pub fn deployment(&self, stack: &str, number: u64) -> Deployment {
         let created_at = self.0.first().and_then(|config| config.created_at);
         Deployment {

@@ -186,6 +186,7 @@ impl History {
         let typed = deployments(tables, stack)?;
         let mut damaged = skep_records::numbers::<Deployment>(tables, &[stack]);
         damaged.retain(|number| typed.iter().all(|deployment| deployment.number != *number));
+
         let mut history =
             History { damaged, records: Vec::new(), stale: Vec::new(), incomplete: Vec::new() };
         let records = if is_removed(tables, stack, &typed) {
@@ -194,6 +195,9 @@ impl History {
             &mut history.records
         };
         records.extend(typed.into_iter().map(Record::stored));
+
+        // Match each group of configs with its record. A group without one is a deployment of its
+        // own if it can be unpacked, and is incomplete otherwise.
         let configs = of_stack::<Config>(tables, stack).into_iter();
         let mut older = Vec::new();
         for (number, group) in Configs::group(configs.map(|config| Config::clone(config).into())) {
@@ -214,6 +218,7 @@ impl History {
                 history.incomplete.extend(group.0);
             }
         }
+
         history.add_older(older);
         history.records.sort_by_key(|record| std::cmp::Reverse(record.deployment.number));
         Ok(history)

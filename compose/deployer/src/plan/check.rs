@@ -17,7 +17,7 @@ use crate::{
     swarm::{name_of, of_stack, stack_of},
 };
 
-/// What the checks have found out about a stack that can be deployed.
+/// The results of the checks for a stack that can be deployed.
 pub struct Checked<'s> {
     /// The services of the stack that are not deployed: with `prune` they are removed.
     pub others: Vec<&'s std::sync::Arc<Service>>,

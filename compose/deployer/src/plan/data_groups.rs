@@ -57,8 +57,8 @@ pub fn check_data_groups(tables: &Tables, plan: &DeploymentPlan) -> Result<(), R
     })
 }
 
-/// What to do if the pins agree, but members run on another node, as an older leader leaves them.
-/// Neither a move nor a pin helps then.
+/// Returns advice for a data group whose pins agree, but whose members run on another node, as an
+/// older leader leaves them. Neither a move nor a pin helps then.
 fn strays(tables: &Tables, members: &Members) -> Option<String> {
     let node_id = locate(tables, Subject::Services(members)).ok()??.to_string();
     members.volumes().iter().find(|name| pins::is_pinned(tables, name))?;

@@ -39,7 +39,7 @@ pub fn plan_images(
         return Err(Refused(format!("stack {stack} is being deployed")));
     }
     let mut worked = history.records.iter().filter(|record| record.deployment.has_worked);
-    // What others have changed is stored without files.
+    // Skip the records of changes made outside deployments, because they have no files.
     let last = worked.find(|record| record.deployment.origin != queue::FOUND_ORIGIN);
     let files =
         last.and_then(|last| files::stored(tables, &last.deployment).unreadable_as_absent());

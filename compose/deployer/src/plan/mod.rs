@@ -1,5 +1,5 @@
-//! What a request changes in a stack. A dry run shows this plan, and a deployment begins with its
-//! writes.
+//! Plans the changes that a request makes to a stack. A dry run shows this plan, and a deployment
+//! begins with its writes.
 
 pub(crate) mod check;
 pub(crate) mod data_groups;
@@ -63,13 +63,14 @@ const STACK_NAME_MAX: usize = 63;
 
 /// A planned deployment.
 pub struct Plan {
-    /// What it changes.
+    /// The changes that the deployment makes.
     pub changes: DeploymentPlan,
     /// Creates its networks, secrets and configs, and queues it; no service changes by these. They
     /// require that the writes of [`remove_stale`](crate::remove_stale) were made before the plan.
     pub writes: Vec<Write>,
     new_objects: NewObjects,
-    /// What was taken out of the specs; by the index in `changes.services`.
+    /// The registry credentials that were removed from the specs, by the index in
+    /// `changes.services`.
     pub credentials: Vec<RegistryCredentials>,
 }
 
@@ -123,7 +124,7 @@ pub fn plan(
     plan_for(Author::default(), swarm, request, now, rng)
 }
 
-/// Who submits a deployment; by default root.
+/// The user who submits a deployment. The default is root.
 #[derive(Clone, Debug, Default)]
 pub struct Author {
     /// Empty for root.

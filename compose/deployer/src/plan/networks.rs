@@ -29,7 +29,7 @@ pub fn name(spec: &NetworkSpec) -> &str {
     spec.annotations.as_ref().map_or("", |annotations| &annotations.name)
 }
 
-/// What a deployment may do to replace a network.
+/// The limits within which a deployment may replace a network.
 pub struct Scope<'s> {
     pub stack: &'s str,
     /// Whether `skep up` has made the stack, so that its services keep their data when they are

@@ -164,8 +164,8 @@ fn set_outcome(swarm: Swarm<'_>, deployment: &mut Deployment) {
         .unwrap_or_default();
 }
 
-/// The stack as it is, if no deployment has made it so. It is stored before it is replaced, so that
-/// a rollback can return to it.
+/// Builds a record of the stack's current state, if no deployment has produced that state. It is
+/// stored before the state is replaced, so that a rollback can return to it.
 fn changed_by_others(
     swarm: Swarm<'_>,
     stack: &str,
@@ -176,6 +176,7 @@ fn changed_by_others(
     if last.is_some_and(|last| Releases::new(swarm.tables, stack, history).are_those_of(last)) {
         return None;
     }
+
     let follows_failure = last.is_some_and(|last| !last.deployment.has_worked);
     let mut content = live_content(swarm.tables, stack, history, last);
     if follows_failure {
@@ -184,6 +185,7 @@ fn changed_by_others(
     if content.services.is_empty() {
         return None;
     }
+
     let mut deployment = Deployment {
         stack: stack.to_owned(),
         number: next_number(history),
@@ -202,11 +204,13 @@ fn changed_by_others(
     Some(Record::new(deployment, content))
 }
 
-/// The stack to return to if somebody has fixed a service after a failed deployment: the `live`
-/// services that work, and the others as they last did. `None` without such a fix: what a failed
-/// deployment has left is not worth returning to.
+/// Returns the content to roll back to if somebody has fixed a service after a failed deployment:
+/// the `live` services that work, and the others as they last worked. Returns `None` without such a
+/// fix, because the remains of a failed deployment are not worth returning to.
 fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Option<StackContent> {
     let tables = swarm.tables;
+
+    // Collect the releases of the failed deployments and of the last good one.
     let failed = history.records.iter().take_while(|record| !record.deployment.has_worked).count();
     let good = history.records.get(failed).and_then(|record| record.content(tables));
     let recent =
@@ -215,6 +219,8 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
     for release in recent.flat_map(|content| &content.services).flat_map(with_last_good) {
         deployed.entry(name(release.spec.as_ref())).or_default().push(release);
     }
+
+    // A working service that matches none of these releases was fixed by hand.
     let earlier = good.map(|good| indexes(&good.services)).unwrap_or_default();
     let mut has_fix = false;
     live.services.retain_mut(|entry| {
@@ -228,6 +234,8 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
         entry.clone_from(&good.services[*index]);
         true
     });
+
+    // Services that go back need their earlier secrets and configs.
     if let Some(good) = good {
         for (names, more) in
             [(&mut live.secrets, &good.secrets), (&mut live.configs, &good.configs)]

@@ -12,6 +12,7 @@ use crate::{
     content::start_order,
 };
 
+/// Adjusts `changes` for stopped services, and for services that restart with a dependency.
 /// `changes` has an entry for each of `services`.
 pub fn predict(
     swarm: Swarm<'_>,
@@ -23,9 +24,12 @@ pub fn predict(
         let change = &mut changes[*index as usize];
         *change = ServiceChange { name: change.name.clone(), ..ServiceChange::default() };
     }
+
     if !services.iter().flat_map(|service| &service.after).any(|after| after.restart) {
         return Ok(());
     }
+
+    // In start order, so that a restart propagates along a chain of dependencies.
     let mut replaced = HashSet::new();
     for index in start_order(services)? {
         let (service, change) = (&services[index], &mut changes[index]);
@@ -34,6 +38,7 @@ pub fn predict(
         };
         let mut old = written_spec(swarm.tables, live);
         take_credentials(&mut old);
+
         let follows =
             service.after.iter().any(|after| after.restart && replaced.contains(&after.service));
         if has_other_containers(&old, spec) {

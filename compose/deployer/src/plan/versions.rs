@@ -23,10 +23,10 @@ use crate::{
     payload::{Kind, Payload, StoredPayload},
 };
 
-/// Who makes a plan.
+/// The side that makes a plan.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Planner {
-    /// It has the data of the stored secrets.
+    /// The leader, which can read the data of the stored secrets.
     Leader,
     Client,
 }
@@ -39,7 +39,7 @@ pub struct Stored {
     adds_fingerprints: bool,
 }
 
-/// What becomes of a secret or config of the file.
+/// The planned action for a secret or config of the file.
 pub struct Version {
     /// The name in the file.
     pub file_name: String,
@@ -121,7 +121,7 @@ impl Stored {
                 wanted.labels.insert(FINGERPRINT_LABEL.into(), new.label());
             }
         }
-        // The same data with another driver has the same digest.
+        // The name may be taken, because the same data with another driver has the same digest.
         while known.iter().any(|stored| stored.payload.name == wanted.name) {
             wanted.name = with_suffix(&file_name, &format!("-{digest}"));
             wanted.labels.insert(FILE_NAME_LABEL.into(), file_name.clone());
@@ -173,7 +173,7 @@ pub fn removal(payload: &Payload) -> PayloadChange {
     }
 }
 
-/// What a client may see: never the data of a secret.
+/// Builds the summary that a client may see, which never includes the data of a secret.
 fn summary(payload: &Payload) -> PayloadSummary {
     PayloadSummary {
         name: payload.name.clone(),

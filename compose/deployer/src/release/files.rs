@@ -37,7 +37,7 @@ use crate::{
 
 /// The files that a deployment gives one volume.
 pub struct Step {
-    /// What the volume is to have.
+    /// The files that the volume should have.
     pub wanted: VolumeFiles,
     /// The paths that change whatever the volume has there.
     pub forced: Vec<String>,
@@ -62,7 +62,7 @@ pub fn all_managers_can(tables: &Tables) -> bool {
     stock_manager(tables).is_none()
 }
 
-/// What a deployment has yet to do with files.
+/// Returns the file changes that a deployment has yet to make.
 pub fn steps(
     tables: &Tables,
     deployment: &Deployment,
@@ -134,7 +134,7 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
     let first_active = history.records.iter().rfind(|record| record.is_active());
     let continuing = first_active.filter(|_| running == Running::Continues);
     if continuing.is_some_and(|record| !record.deployment.file_changes.is_empty()) {
-        // That deployment changes the files next.
+        // The active deployment is about to change the files itself.
         return Ok(Vec::new());
     }
     let newest = first_active.map_or(u64::MAX, |record| record.deployment.number);
@@ -397,7 +397,7 @@ fn of_release(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     VolumeFiles { files: list.files, release, ..settings }
 }
 
-/// The same when it returns to them.
+/// Builds the file list to store when a volume is rolled back to an earlier release.
 fn of_earlier_release(current: &VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     VolumeFiles {
         files: volume_files::with_earlier_code(current, files),

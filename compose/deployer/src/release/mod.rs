@@ -1,6 +1,7 @@
-//! What should run. A release is what one service gets from a deployment: its spec with the image's
-//! digest and the variables, and the project's files in its volumes. The content of a deployment
-//! has one for each service of the stack. "Stopped" is no part of a release.
+//! Decides which releases should run. A release is everything that one service gets from a
+//! deployment: its spec with the image's digest and the variables, and the project's files in its
+//! volumes. The content of a deployment has one for each service of the stack. Whether a service is
+//! stopped is not part of its release.
 //!
 //! A request is an intent, and may be old when its turn comes. So `Releases::resolve` turns it
 //! into releases for the plan, and again when the deployment starts:

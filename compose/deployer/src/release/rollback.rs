@@ -97,6 +97,8 @@ impl<'h> Releases<'h> {
         for (index, release) in (0..).zip(&mut content.services) {
             let live = swarm.service(name(release.spec.as_ref()));
             let current = live.map(|live| self.of_service(live));
+
+            // Return to the last good release, unless the target's own release has recovered since.
             let has_recovered = live.zip(current.as_ref()).is_some_and(|(live, current)| {
                 release.last_good.is_some()
                     && is_same(release, current)
@@ -108,6 +110,8 @@ impl<'h> Releases<'h> {
             {
                 *release = *good;
             }
+
+            // An undo keeps the current image of a service whose deployed image is the same.
             let same =
                 current.filter(|current| images::deployed(current) == images::deployed(release));
             if let Some(current) = same.filter(|_| deployment.is_undo) {
@@ -115,6 +119,7 @@ impl<'h> Releases<'h> {
                 warnings.extend(images::kept_update(&current, release, target.number));
             }
         }
+
         warnings.extend(files::return_to(self.tables, target, deployment, &mut content.services)?);
         Ok(warnings)
     }

@@ -64,7 +64,7 @@ impl<'a> BusyVolumes<'a> {
         };
         let stored = self.pruned.iter().filter_map(|old| tables.get_text::<Service>(&old.id));
         for service in stored {
-            // It can get a task until it is removed.
+            // A pruned service can get a new task until it is removed.
             if let Some(spec) = &service.spec {
                 written_volumes(spec).into_iter().for_each(|name| add(name, spec.task.as_deref()));
             }

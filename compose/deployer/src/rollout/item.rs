@@ -34,7 +34,7 @@ pub struct Item {
     pub step_of: Option<usize>,
     /// Whether it waits until all steps have succeeded.
     pub is_held: bool,
-    /// What was done with it. `None` until its turn has come.
+    /// The action that was applied to the service. `None` until its turn has come.
     pub applied: Option<ChangeAction>,
     /// A write that was returned, and may have been made without being recorded.
     pub attempted: Option<ChangeAction>,
@@ -193,7 +193,7 @@ impl Item {
         self.is_underway() && self.progress.as_ref().is_some_and(|progress| progress.is_holding)
     }
 
-    /// What the convergence of the service means for the deployment.
+    /// Translates the convergence of the service into its result for the deployment.
     fn convergence(
         &mut self,
         swarm: Swarm<'_>,

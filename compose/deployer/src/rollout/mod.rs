@@ -104,7 +104,7 @@ impl Rollout {
         }
         let mut pruned = if deployment.prune { others } else { Vec::new() };
         pruned.extend(checked.old_steps.into_iter().cloned());
-        // What others create after the start is not pruned.
+        // Services that others create after the deployment has started are not pruned.
         if deployment.state() != DeploymentState::Queued {
             let pending: HashSet<&str> =
                 deployment.pending_removals.iter().map(String::as_str).collect();
@@ -157,6 +157,7 @@ impl Rollout {
         now: Instant,
         writes: &mut Vec<Write>,
     ) -> Option<Outcome> {
+        // Bring each item up to date with the stored record and with its service.
         let applied: HashMap<u32, AppliedService> =
             deployment.applied.iter().map(|applied| (applied.index, *applied)).collect();
         for item in &mut self.items {
@@ -171,6 +172,8 @@ impl Rollout {
                 self.progress_at = now;
             }
         }
+
+        // Make the next changes. Networks are replaced before any service is applied.
         let mut outcome = self.failure(deployment, successor, now);
         if outcome.is_none() && self.has_old_network(swarm.tables) {
             self.prune(swarm, deployment, false, writes);
@@ -188,9 +191,12 @@ impl Rollout {
                 self.progress_at = now;
             }
         }
+
         deployment.set_state(DeploymentState::Started);
         report::set_progress(deployment, &self.items);
         report::set_broken_sites(deployment, &self.items);
+
+        // The deployment ends when no service is pending and nothing is left to remove.
         let has_ended = self.items.iter().all(|item| item.state != State::Pending)
             && deployment.pending_removals.is_empty();
         if outcome.is_none() && has_ended {
@@ -207,7 +213,7 @@ impl Rollout {
         outcome
     }
 
-    /// Why the deployment ends before all services have had their turn.
+    /// Returns a failed outcome if the deployment must end before all services have had their turn.
     fn failure(
         &self,
         deployment: &Deployment,
@@ -219,6 +225,8 @@ impl Rollout {
         {
             return Some(failed(why));
         }
+
+        // A deadline of zero is disabled. The pauses that services are allowed extend it.
         let deadline =
             deployment.progress_deadline.map(|given| given.try_into().unwrap_or_default());
         let deadline = deadline.unwrap_or(PROGRESS_DEADLINE);
@@ -232,6 +240,7 @@ impl Rollout {
                 report::not_removed(deployment)
             )));
         }
+
         let successor = successor?;
         self.is_replaceable(now).then(|| {
             failed(format!(
@@ -356,7 +365,8 @@ impl Rollout {
             }
             item.applied = Some(item.attempted.unwrap_or(action));
             item.replaces_tasks = replaces_tasks;
-            // The same content must not pass because its first run has broken the site.
+            // Deploying the same content again must not pass just because its first run broke the
+            // site.
             item.site.must_answer = deployment.broken_sites.iter().any(|name| name == item.name())
                 || item.applied != Some(ChangeAction::Keep)
                     && live.is_some_and(|live| site::works(&(swarm.sites)(live)));

@@ -1,5 +1,5 @@
-//! What each service of a rollout waits for: its dependencies, and the services that have its
-//! ports.
+//! Works out what each service of a rollout waits for: its dependencies, and the services that hold
+//! its ports.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,12 +13,14 @@ use crate::{
     Refused, content::start_order, references::container, release::set_replicas, steps::service_of,
 };
 
-/// The services that a deployment applies, each after its dependencies, and with their credentials.
+/// Returns the services that a deployment applies, each after its dependencies, and with their
+/// credentials.
 pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item>, Refused> {
     let left: HashSet<u32> = deployment.left.iter().copied().collect();
     let credentials: HashMap<u32, &str> = (deployment.credentials.iter())
         .flat_map(|entry| entry.services.iter().map(|index| (*index, entry.registry_auth.as_str())))
         .collect();
+
     let mut items: Vec<Item> = Vec::new();
     let mut positions: HashMap<String, usize> = HashMap::new();
     let mut required = HashSet::new();
@@ -27,6 +29,7 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
         if left.contains(&index) {
             continue;
         }
+
         let mut item = Item::new(index, service.spec.clone().unwrap_or_default());
         if deployment.stopped.contains(&index) {
             set_replicas(&mut item.spec, 0);
@@ -36,6 +39,8 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
         {
             container.pull_options = Some(PullOptions { registry_auth: (*auth).to_owned() });
         }
+
+        // A dependency is optional only if no service requires it.
         for after in &service.after {
             let Some(&position) = positions.get(&after.service) else { continue };
             let (condition, awaited) = (after.condition(), &mut items[position]);
@@ -47,9 +52,12 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
             let (is_optional, restarts) = (after.optional, after.restart);
             item.after.push(Dependency { item: position, condition, is_optional, restarts });
         }
+
         positions.insert(item.name().to_owned(), items.len());
         items.push(item);
     }
+
+    // Steps come before their services, so they can be linked only now.
     for item in &mut items {
         item.step_of = service_of(&item.spec).and_then(|name| positions.get(name)).copied();
     }

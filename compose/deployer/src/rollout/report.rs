@@ -1,4 +1,4 @@
-//! What a deployment says about its services.
+//! Builds a deployment's progress reports, errors and warnings about its services.
 
 use skep_proto::skep::{Deployment, ServiceProgress};
 
@@ -93,7 +93,7 @@ pub fn describe(service: &ServiceProgress) -> String {
     described(&service.name, &parts.join(": "))
 }
 
-/// What the user should know about a deployment that has succeeded.
+/// Returns the warnings for a deployment that has succeeded.
 pub fn warnings(items: &[Item]) -> Vec<String> {
     let warning = |item: &Item| match (&item.state, item.name()) {
         (State::Failed(why), name) => Some(format!("optional {}", described(name, why))),

@@ -32,7 +32,7 @@ pub enum Support {
     /// Swarm mode does not support it, so it has no effect.
     Impossible {
         why: &'static str,
-        /// What to write instead, if there is something.
+        /// Advice on what to write instead, if there is an alternative.
         instead: &'static str,
     },
 }

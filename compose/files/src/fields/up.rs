@@ -1,17 +1,17 @@
-//! What `skep up` does with a field, where that differs from `skep stack deploy`.
+//! The support for fields under `skep up`, where it differs from `skep stack deploy`.
 
 use super::{FIELDS, Field, Support};
 
 /// The support of a field in a Compose project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnderUp {
-    /// The same as under `stack deploy`.
+    /// The field is treated as under `stack deploy`.
     Unchanged,
-    /// It gets the meaning that it has in Compose, in the way that the text says.
+    /// The field gets the meaning that it has in Compose. The text says how.
     Translated(&'static str),
-    /// It has no effect, and the application works the same without it.
+    /// The field is ignored, and the application works the same without it.
     Harmless,
-    /// It has no effect, and the application would behave differently.
+    /// The field is ignored, and the application would behave differently without it.
     Loss,
 }
 

@@ -94,17 +94,19 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
     inner.parse().map_err(|_| InvalidValue::new(format!("invalid address '{text}'")))
 }
 
-/// The ports of an entry in either form.
+/// Parses the ports of an entry in the short or the long syntax.
 pub(crate) fn published(entry: &Entry) -> Result<Vec<PortConfig>, Error> {
     if entry.node.as_map().is_none() {
         let published = short(&entry.scalar()?).map_err(|cause| entry.refuse(cause))?;
         return Ok(published.ports);
     }
+
     let target = entry.get("target").ok_or_else(|| entry.refuse("missing 'target: PORT'"))?;
     let read_range = |field: &Entry| range(&field.scalar()?).map_err(|cause| field.refuse(cause));
     let read_protocol =
         |field: &Entry| protocol(field.text()?).map_err(|cause| field.refuse(cause));
     let mode = entry.read("mode", |mode| mode.word(&["ingress", "host"]))?;
+
     let targets = read_range(&target)?;
     let outside =
         entry.get("published").filter(|outside| !matches!(outside.node.as_text(), Some("" | "0")));
@@ -114,6 +116,7 @@ pub(crate) fn published(entry: &Entry) -> Result<Vec<PortConfig>, Error> {
             .ok_or_else(|| outside.refuse("the range differs in length from 'target'"))?
             .collect(),
     };
+
     let name = entry.read_or_default("name", Entry::owned)?;
     let protocol = entry.read_or_default("protocol", read_protocol)?;
     let publish_mode = match mode {

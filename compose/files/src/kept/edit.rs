@@ -146,7 +146,8 @@ impl Edit {
         cleaned(&Path::new("/").join(&self.kept.folder).join(path))
     }
 
-    /// What the user has supplied for a path, or else what was kept.
+    /// Returns the content that the user has supplied for a path, or else the content that was
+    /// kept.
     pub(crate) fn content(&self, path: &Path) -> Option<Bytes> {
         if path == Path::new(VARIABLES_NAME) {
             return self.variables.clone();
@@ -154,7 +155,7 @@ impl Edit {
         let hidden = self.kept.hidden.as_ref();
         let text = || Some(self.find(&self.kept.texts, path)?.clone().into());
         let withheld = || self.find(&hidden?.files, path).cloned();
-        // Of a file with variables, only the values that were used are kept.
+        // An env file has no kept text, only the values that were used, so it reads as empty.
         let has_values = path == Path::new(KEPT_NAME) || self.values_of(path).is_some();
         self.supplied(path).or_else(text).or_else(withheld).or(has_values.then(Bytes::new))
     }
@@ -180,7 +181,7 @@ impl Edit {
         by_path.iter().find(|(path, _)| is_wanted(path)).map(|(_, found)| found)
     }
 
-    /// What the deployment has made of a path that was mounted.
+    /// Returns how the deployment translated a bind-mounted path.
     pub(crate) fn bound_path(&self, relative: &Path) -> Option<&BoundPath> {
         self.kept.bound_paths.iter().find(|bound| Path::new(&bound.path) == relative)
     }

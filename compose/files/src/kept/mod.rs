@@ -1,5 +1,5 @@
-//! What a swarm keeps of a project's files, so that they can be edited and deployed again without
-//! the project's folder.
+//! The copy of a project's files that a swarm keeps, so that they can be edited and deployed again
+//! without the project's folder.
 //!
 //! `trace` notes what a project reads, `values` collects what it has used, and `edit` loads the
 //! kept files. `held` keeps the releases of services that a deployment has left out.

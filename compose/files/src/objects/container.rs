@@ -20,6 +20,7 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<ContainerSpec<'
     let resolved = stack.resolved.get(key);
     let mut labels = resolved.map(|resolved| resolved.labels.clone()).unwrap_or_default();
     labels.extend(stack.labels_of(Some(service))?);
+
     Ok(ContainerSpec {
         image: image_of(service)?.into(),
         labels: Cow::Owned(labels),

@@ -102,6 +102,7 @@ pub fn make_with(
         trace: &project.trace,
         resolved,
     };
+
     let mut objects = Objects::default();
     let services = match root.get("services") {
         Some(services) => services.entries()?.collect(),
@@ -116,12 +117,14 @@ pub fn make_with(
             after: dependencies::of(&stack, service)?,
         });
     }
+
     Declared { specs: objects.networks, external: objects.external_networks } =
         networks::make(&stack, &services)?;
     Declared { specs: objects.secrets, external: objects.external_secrets } =
         payloads::secrets(&stack)?;
     Declared { specs: objects.configs, external: objects.external_configs } =
         payloads::configs(&stack)?;
+
     finish(&stack, &services, &mut objects)?;
     steps::add(&stack, &services, &mut objects)?;
     if let Some(edit) = project.file_system.edit() {

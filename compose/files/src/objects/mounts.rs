@@ -42,8 +42,8 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Mount<'static>>, Error> 
     Ok(mounts)
 }
 
-/// `[SOURCE:]TARGET[:OPTIONS]`. Unknown options are ignored, as by Docker: they are for other
-/// platforms.
+/// Parses the short syntax `[SOURCE:]TARGET[:OPTIONS]`. Unknown options are ignored, as by Docker:
+/// they are for other platforms.
 fn short(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
     let parts = volume::short(entry.text()?).map_err(|cause| entry.refuse(cause))?;
     let options = || parts.options.into_iter().flat_map(|options| options.split(','));
@@ -53,6 +53,8 @@ fn short(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
         read_only: options().rfind(|option| matches!(*option, "ro" | "rw")) == Some("ro"),
         ..Mount::default()
     };
+
+    // No source means an anonymous volume, a path a bind mount, and anything else a named volume.
     let Some(source) = parts.source else { return Ok(Mount { kind: "volume".into(), ..mount }) };
     if volume::is_path(source) {
         let bind = propagation.map(|propagation| BindOptions {
@@ -66,6 +68,7 @@ fn short(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
             ..mount
         });
     }
+
     if let Some(propagation) = propagation {
         return Err(
             entry.refuse(format_args!("'{propagation}' is for paths, and '{source}' is a volume"))
@@ -112,6 +115,7 @@ fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
             return Err(options.refuse(format_args!("the type is {kind}: remove it")));
         }
     }
+
     let consistency = entry.read("consistency", |word| word.word(&CONSISTENCIES))?;
     let mount = Mount {
         kind: kind.into(),
@@ -125,6 +129,7 @@ fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
             .clone()
             .ok_or_else(|| entry.refuse(format_args!("missing 'source' of a mount of type {kind}")))
     };
+
     match kind {
         "volume" => {
             let options = entry.read_or_default("volume", volume_options)?;

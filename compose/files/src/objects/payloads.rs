@@ -119,12 +119,14 @@ fn data(
             return Err(object.refuse(advice));
         }
     };
+
     stack.trace.lock().payloads.insert((origin.is_secret, origin.name.clone()), origin.clone());
     let edit = stack.file_system.edit();
     if is_lacking && edit.is_some_and(|edit| edit.kept.payloads.contains(&origin)) {
         stack.trace.reuse(origin.is_secret, &origin.name);
         return Ok(None);
     }
+
     let data = data?;
     budget.spend(data.len()).map_err(|cause| object.refuse(cause))?;
     Ok(Some(data))

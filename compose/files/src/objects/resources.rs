@@ -10,6 +10,7 @@ pub fn of(service: &Entry) -> Result<ResourceRequirements<'static>, Error> {
     let resources = service.get("deploy").and_then(|deploy| deploy.get("resources"));
     let section = |name: &str| resources.as_ref().and_then(|resources| resources.get(name));
     let (limits, reservations) = (section("limits"), section("reservations"));
+
     let cpus = either(&limits, "cpus", service, "cpus");
     let memory = either(&limits, "memory", service, "mem_limit");
     let pids = either(&limits, "pids", service, "pids_limit");
@@ -19,6 +20,7 @@ pub fn of(service: &Entry) -> Result<ResourceRequirements<'static>, Error> {
         pids: read(&pids, Entry::number)?,
     };
     let has_limits = limits.is_some() || cpus.is_some() || memory.is_some() || pids.is_some();
+
     let reserved_memory = either(&reservations, "memory", service, "mem_reservation");
     let reserved_cpus = reservations.as_ref().and_then(|section| section.get("cpus"));
     let generic = reservations.as_ref().and_then(|section| section.get("generic_resources"));
@@ -28,6 +30,7 @@ pub fn of(service: &Entry) -> Result<ResourceRequirements<'static>, Error> {
         memory_bytes: read(&reserved_memory, Entry::bytes)?,
         generic_resources: read(&generic, generic_resources)?,
     };
+
     Ok(ResourceRequirements {
         limits: has_limits.then_some(limit),
         reservations: has_reservations.then_some(reserved),

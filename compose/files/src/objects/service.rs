@@ -16,10 +16,11 @@ use crate::{
 /// The label that holds the image name as written in the file.
 pub const IMAGE: &str = "com.docker.stack.image";
 
-/// The service under the given key.
+/// Builds the spec of the service with the given key.
 pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::ServiceSpec, Error> {
     let name = stack.service_name(key);
     check_name(&name, service)?;
+
     let deploy = service.get("deploy");
     let section = |name: &str| deploy.as_ref().and_then(|deploy| deploy.get(name));
     let mut labels = stack.labels_of(deploy.as_ref())?;
@@ -29,6 +30,7 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
         Some(mode) => mode.word(&["vip", "dnsrr"])?,
         None => "",
     };
+
     let spec = ServiceSpec {
         name: name.into(),
         labels: std::borrow::Cow::Owned(labels),
@@ -54,6 +56,7 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
         }),
         networks: Vec::new(),
     };
+
     let mut spec = swarmkit::ServiceSpec::try_from(spec).map_err(|error| service.refuse(error))?;
     route::resolve(stack, service, &mut spec)?;
     Ok(spec)

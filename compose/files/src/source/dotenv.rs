@@ -45,6 +45,7 @@ fn parse(
         let start = text.len() - rest.len();
         line += text[counted..start].matches('\n').count();
         counted = start;
+
         let Statement { name, value, rest: after } =
             statement(rest).map_err(|cause| Error::on_line(file, line, cause))?;
         let value = match value {
@@ -62,6 +63,7 @@ fn parse(
                 value.map(str::to_owned)
             }
         };
+
         if let Some(value) = value.filter(|_| !name.is_empty()) {
             values.insert(name.to_owned(), value);
         }

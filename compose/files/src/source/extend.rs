@@ -41,6 +41,7 @@ fn resolve(
     };
     reader.budget().spend(service.size()).map_err(|cause| Error::at(&service.location, cause))?;
     let mut service = service.clone();
+
     let Some(extends) = service.as_map_mut().and_then(|fields| fields.shift_remove("extends"))
     else {
         return Ok(service);
@@ -52,6 +53,7 @@ fn resolve(
     if depth == DEPTH_MAX {
         return Err(extends.refuse("services extend each other in a cycle"));
     }
+
     let base = match extends.node.as_text() {
         Some(base) => base,
         None => extends
@@ -59,6 +61,8 @@ fn resolve(
             .ok_or_else(|| extends.refuse("missing 'service: NAME'"))?
             .text()?,
     };
+
+    // Resolve the base service, from this file or from the one that `extends` names.
     let missing =
         |place: &str| extends.refuse(format_args!("there is no service '{base}' in {place}"));
     let base = match extends.get("file") {
@@ -80,5 +84,6 @@ fn resolve(
             resolve(base, &trees, reader, depth + 1)?
         }
     };
+
     merge(base, service, &["services", name])
 }

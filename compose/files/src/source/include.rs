@@ -32,6 +32,7 @@ pub fn apply(
         return Ok(());
     };
     let includes = Entry { node: &includes, path: "include".into() };
+
     let mut trees = Vec::new();
     for include in includes.items()? {
         let application = read(&include, variables, state)?;
@@ -40,6 +41,7 @@ pub fn apply(
         if ancestors.len() == DEPTH_MAX || ancestors.contains(&main) {
             return Err(include.refuse("files include each other in a cycle"));
         }
+
         let ancestors = [ancestors, &[main]].concat();
         let mut included =
             application.load(state, &ancestors).map_err(|error| match error.line {
@@ -50,10 +52,11 @@ pub fn apply(
             .map_err(|cause| include.refuse(cause))?;
         trees.push(included);
     }
+
     SECTIONS.into_iter().try_for_each(|section| merge_section(tree, &mut trees, section))
 }
 
-/// An entry of `include`: a path, or a mapping.
+/// Reads an entry of `include`, which is a path or a mapping.
 fn read(
     include: &Entry,
     variables: &Variables,
@@ -73,12 +76,14 @@ fn read(
         let cause = format!("'{remote}' is not a local file: copy the file and name the copy");
         return Err(include.refuse(cause));
     }
+
     let files: Vec<PathBuf> = files.iter().map(|file| here.join(file)).collect();
     let folder = match (folder, files.first()) {
         (Some(folder), _) => here.join(folder),
         (None, Some(first)) => parent(first),
         (None, None) => return Err(include.refuse("missing 'path: FILE'")),
     };
+
     let named = named.unwrap_or_default();
     let named: Vec<PathBuf> = named.iter().map(|file| here.join(file)).collect();
     let named: Vec<PathBuf> =

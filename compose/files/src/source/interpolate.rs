@@ -66,6 +66,7 @@ impl Interpolator<'_, '_> {
         if depth > DEPTH_MAX {
             return Err(InterpolationError::TooDeep);
         }
+
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
             self.out.text.push_str(before);
@@ -116,6 +117,8 @@ impl Interpolator<'_, '_> {
         if rest.is_empty() {
             return self.variable(name);
         }
+
+        // With a colon before the operator, an empty variable counts as unset.
         let (empty_is_set, rest) = match rest.strip_prefix(':') {
             Some(rest) => (false, rest),
             None => (true, rest),
@@ -124,6 +127,7 @@ impl Interpolator<'_, '_> {
         let mut chars = rest.chars();
         let operator = chars.next();
         let operand = chars.as_str();
+
         match (operator, is_set) {
             (Some('-' | '?'), true) => self.variable(name),
             (Some('-'), false) => {

@@ -69,6 +69,8 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
     if later.tag != Tag::Merge {
         return Ok(later);
     }
+
+    // Convert both values to a common form, as the field's rule says.
     let (earlier, later) = match rule(path) {
         Rule::Replace => return Ok(later),
         Rule::Driver
@@ -87,6 +89,7 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
     if later.is_null() {
         return Ok(earlier);
     }
+
     let value = match (earlier.value, later.value) {
         (Value::Null, later) => later,
         (Value::Map(earlier), Value::Map(later)) => Value::Map(merge_maps(earlier, later, path)?),

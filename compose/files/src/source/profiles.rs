@@ -12,7 +12,7 @@ use crate::{
 /// Activates all profiles.
 const ALL: &str = "*";
 
-/// What the active profiles have left out.
+/// The result of applying the active profiles to a project.
 pub struct Applied {
     /// The active profiles that no service has.
     pub unused: Vec<String>,
@@ -79,6 +79,7 @@ fn check_dependencies(
             items.map(|item| Ok((item.owned()?, item))).collect::<Result<_, Error>>()?
         }
     };
+
     for (name, entry) in names {
         if !entry.read("required", Entry::boolean)?.unwrap_or(true) {
             continue;

@@ -34,7 +34,7 @@ pub const FILES_VARIABLE: &str = "COMPOSE_FILE";
 pub const HOME_VARIABLE: &str = "HOME";
 pub const WORKING_FOLDER_VARIABLE: &str = "PWD";
 
-/// What the command line says about a project.
+/// The command-line options that locate and name a project.
 #[derive(Clone, Default)]
 pub struct Search {
     /// Without files, they are searched for.
@@ -158,7 +158,8 @@ pub fn load_project_from(
     })
 }
 
-/// What is added to the folder in a variable. It leads to the same folder.
+/// Returns a suffix for the folder in a variable, which shows later that a path came from that
+/// variable. The marked path still leads to the same folder.
 fn mark(variable: &str) -> &'static str {
     if variable == HOME_VARIABLE { "/.///." } else { "/././/." }
 }
@@ -276,8 +277,9 @@ impl Search {
         Ok(Application { files: found.files.clone(), folder: found.folder.clone(), variables })
     }
 
-    /// In order of precedence: `fixed`, the environment, `.env` where the search starts, `.env` in
-    /// the folder of the project, and the stored ones. Named files replace both `.env`.
+    /// Collects the variables. In order of precedence: `fixed`, the environment, `.env` where the
+    /// search starts, `.env` in the folder of the project, and the stored ones. Named files replace
+    /// both `.env` files.
     fn variables(
         &self,
         folder: Option<&Path>,
@@ -288,6 +290,7 @@ impl Search {
         let variables = Variables::new(&state.trace, stored)
             .with_defaults(ValueSource::Project, fixed.unwrap_or_default())
             .with_defaults(ValueSource::Shell, env.clone());
+
         let listed = env.get("COMPOSE_ENV_FILES").filter(|_| self.source.env_files.is_empty());
         let listed =
             listed.iter().flat_map(|files| files.split(',')).filter(|file| !file.is_empty());
@@ -297,6 +300,7 @@ impl Search {
         {
             return Ok(variables);
         }
+
         let start = self.source.folder.clone().or(files.first().map(|file| parent(file)));
         let start = start.unwrap_or_default();
         let first = env_files(&named, &self.opened(&start), &state.file_system);

@@ -20,7 +20,7 @@ pub enum ValueSource {
     Shell,
     /// An env file, as it was opened.
     File(PathBuf),
-    /// That of an included project.
+    /// An env file of an included project.
     IncludedFile(PathBuf),
     /// The swarm.
     Stored,

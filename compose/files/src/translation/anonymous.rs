@@ -143,10 +143,13 @@ impl Service<'_> {
         all.filter(|volume| volume.service == self.name && is_target(&volume.target))
     }
 
-    /// The volume for a target, which may be that of the service before it was renamed.
+    /// Chooses the volume for a mount target. That may be the service's volume from before it was
+    /// renamed.
     fn choose(&self, target: &str, entry: &Entry, report: &mut Report) -> String {
         let shown = format!("{}:{target}", self.key);
         let is_chosen = |paths: &[PathBuf]| paths.iter().any(|path| path == Path::new(&shown));
+
+        // If a removed service had data at this target, the user must say whether it was renamed.
         let mut volume = self.volume(target);
         match self.left_behind(target).filter(|_| !self.has_data(&volume)) {
             Some(old) if is_chosen(&self.context.renamed) => volume.clone_from(&old.source),
@@ -164,10 +167,12 @@ impl Service<'_> {
             }
             _ => {}
         }
+
         let own = self.own_name(self.key, target);
         if volume != own {
             report.record.renamed.insert(own, Place { volume: volume.clone(), ..Place::default() });
         }
+
         let becomes =
             format!("the anonymous volume at {target} becomes {}", volume.replace(SLOT, "SLOT"));
         if self.has_data(&volume) {

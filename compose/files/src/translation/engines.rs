@@ -38,7 +38,7 @@ pub fn require(draft: &mut Draft, context: &Context, report: &mut Report) {
         let entry = draft.entry.get(field).unwrap_or(draft.entry.clone());
         let why = format!("Docker Engine before {version} ignores it");
         if had.contains(&(field, version)) && !report.ignores(field) {
-            // It may run on such an engine, and must be able to restart there.
+            // The service may already run on such an engine, and must be able to restart there.
             let instead =
                 format!("to keep the service off those, add the label {MIN_ENGINE}: {version}");
             report.note(&entry, why, instead);

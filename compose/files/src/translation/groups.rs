@@ -36,7 +36,7 @@ const SYSTEM_PATHS: [&str; 7] = [
     "/sys",
 ];
 
-/// What two services can only share on one node.
+/// Storage that two services can share only if they run on the same node.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Storage {
     Volume(String),
@@ -121,7 +121,7 @@ pub fn keep_on_adopted_machine(drafts: &mut [Draft], context: &Context) {
     }
 }
 
-/// The sets of services that are connected by shared storage.
+/// Returns the sets of services that are connected by shared storage.
 fn components(drafts: &[Draft]) -> Vec<Vec<usize>> {
     let mut users: BTreeMap<Storage, Users> = BTreeMap::new();
     let candidates = || drafts.iter().enumerate().filter(|(_, draft)| !is_spread(draft));
@@ -135,6 +135,9 @@ fn components(drafts: &[Draft]) -> Vec<Vec<usize>> {
             users.has_writer |= writes;
         }
     }
+
+    // Union-find. Volumes and named groups always connect their users. Equal or nested host paths
+    // do so only if one of the users writes.
     let mut parents = Vec::from_iter(0..drafts.len());
     for (storage, these) in &users {
         let Storage::Path(path) = storage else {
@@ -147,6 +150,7 @@ fn components(drafts: &[Draft]) -> Vec<Vec<usize>> {
             }
         }
     }
+
     let mut components: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (index, _) in candidates() {
         components.entry(root(&mut parents, index)).or_default().push(index);
@@ -174,17 +178,21 @@ fn form_group(drafts: &mut [Draft], members: &[usize], report: &mut Report) {
     let all = || members.iter().map(|index| &drafts[*index]);
     let named = all().find_map(|draft| draft.label(DATA_GROUP));
     let name = named.or(all().map(|draft| draft.name()).min()).unwrap_or_default().to_owned();
+
+    // The members run on one node, so each gets the constraints and platforms of the whole group.
     let placements = || all().filter_map(|draft| draft.task.placement.as_ref());
     let constraints: BTreeSet<String> =
         placements().flat_map(|placement| placement.constraints.clone()).collect();
     let platforms = common_platforms(placements().map(|placement| &placement.platforms[..]));
     let contradiction = contradiction(&constraints);
+
     for index in members {
         let draft = &mut drafts[*index];
         draft.labels().entry(DATA_GROUP.into()).or_insert_with(|| name.clone());
         if members.len() == 1 {
             continue;
         }
+
         let what =
             format!("shares data, and so one node, with the other services of the group {name}");
         match (&contradiction, &platforms) {

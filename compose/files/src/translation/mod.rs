@@ -76,7 +76,7 @@ pub struct ComposeProject {
     pub(crate) home_paths: BTreeSet<PathBuf>,
 }
 
-/// What a translation depends on besides the project.
+/// The inputs of a translation other than the project itself.
 #[derive(Clone, Default)]
 pub struct Context {
     /// The names of the fields whose loss the user accepts.
@@ -101,9 +101,10 @@ pub struct Context {
     pub volumes: BTreeSet<String>,
     /// Those that were removed, and whose data a node keeps.
     pub removed_volumes: BTreeSet<String>,
-    /// What the last deployment has made of the project.
+    /// The record that the last deployment stored about its translation of the project.
     pub record: ProjectRecord,
-    /// What each volume has got from the project; `None` if the leader cannot merge files.
+    /// The files that each volume has received from the project; `None` if the leader cannot merge
+    /// files.
     pub volume_files: Option<BTreeMap<String, VolumeFiles>>,
     /// Whether some nodes can get no files.
     pub has_plain_workers: bool,
@@ -176,11 +177,11 @@ impl Context {
 #[derive(Default)]
 pub struct Translation {
     pub objects: Objects,
-    /// What has become of the fields that a swarm does not have.
+    /// Notes on how the fields that a swarm lacks were translated.
     pub changes: Vec<Note>,
-    /// What is right, and the user should read once.
+    /// Notes on things that are correct, but that the user should read once.
     pub notes: Vec<Note>,
-    /// What needs the user's attention.
+    /// Problems that need the user's attention.
     pub warnings: Vec<Note>,
     /// Says which variables, secrets and mounted files change or go; empty if none do.
     pub changed_inputs: String,
@@ -190,7 +191,7 @@ pub struct Translation {
     pub empty_paths: Vec<String>,
     /// For each volume with files of the project.
     pub merges: Vec<FileMerge>,
-    /// What the next translation must know about this one.
+    /// The record of this translation, which the next one needs.
     pub record: ProjectRecord,
     /// The running services that lack a newer default, because it would restart them.
     pub postponed: BTreeSet<String>,
@@ -207,7 +208,7 @@ impl ComposeProject {
         &self.project
     }
 
-    /// The same, for changing their images.
+    /// Returns the merged files mutably, so that their images can be changed.
     pub fn files_mut(&mut self) -> &mut Project {
         &mut self.project
     }
@@ -320,6 +321,7 @@ impl ComposeProject {
         }
         report.inputs.add_declared_files(self, objects);
         let earlier = Earlier::new(self, &drafts, context);
+
         for draft in &mut drafts {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
@@ -328,19 +330,27 @@ impl ComposeProject {
             anonymous::name(stack, draft, &earlier, context, report);
             volumes::check_host_paths(self, stack, draft, &earlier, context, report);
         }
+
+        // Translate the mounts.
         volumes::inherit(&mut drafts, report)?;
         in_place::mount(self, &mut drafts, &earlier, context, report);
         binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
         objects.seeds.extend(anonymous::adopted_seeds(stack.name, &drafts, context));
         report.record.mounts = earlier.next_mounts(&drafts, &report.paths_of_volumes);
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
+
+        // Adapt the networks.
         aliases::add(&mut drafts, &objects.external_networks, context, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         traefik::copy_labels(&mut drafts, context, report)?;
         ipvs::adapt(&mut drafts, objects, context, report)?;
+
+        // Keep services that share data on one node.
         groups::keep_on_adopted_machine(&mut drafts, context);
         groups::join_left_out(&mut drafts, &self.inactive_services(), context);
         groups::assign(&mut drafts, report);
+
+        // Decide how each service starts and is updated.
         for draft in &mut drafts {
             let host_names = servers::host_names(draft, context);
             starts::prepare(draft, objects, host_names.as_ref(), context, report);
@@ -350,6 +360,7 @@ impl ComposeProject {
         }
         let (written, needed) = (self.services()?, &self.project.needed_services);
         restart::mark_one_shots(&written, needed, &mut drafts, context, report);
+
         inputs::check(self, &drafts, context, report);
         binds::allow_empty_payloads(stack, objects);
         objects.services = drafts.into_iter().map(Draft::into_service).collect();

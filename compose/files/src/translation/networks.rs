@@ -117,10 +117,13 @@ pub fn rewrite_declared(
         if network.get("external").is_some_and(|external| external.boolean() != Ok(false)) {
             continue;
         }
+
         if network.get("name").is_none() {
             edit::set(node, &["name"], edit::text(&network, names::dns_label(stack, key)));
         }
         remove_bridge_options(&network, node, report)?;
+
+        // Remove the drivers that work only on one machine.
         let Some(driver) = network.get("driver") else { continue };
         match driver.text()? {
             "bridge" => {

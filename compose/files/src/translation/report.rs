@@ -1,4 +1,4 @@
-//! What a translation has to say about the files.
+//! Collects the notes, warnings and errors of a translation.
 
 use std::{collections::BTreeSet, fmt::Display};
 
@@ -135,6 +135,7 @@ impl<'r> Report<'r> {
                  volume import --replace --stop'"
             ));
         }
+
         match objects {
             Ok(objects) if self.refusals.is_empty() => {
                 return Ok(Translation {
@@ -153,6 +154,7 @@ impl<'r> Report<'r> {
             Ok(_) => {}
             Err(error) => self.refusals.push(error),
         }
+
         self.refusals.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
         self.refusals.dedup();
         Err(self.refusals)

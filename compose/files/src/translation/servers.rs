@@ -1,5 +1,5 @@
-//! What a service with data takes for granted under Compose: that its host name lasts, and that the
-//! idle connections of its clients stay open.
+//! Preserves two things that a service with data can rely on under Compose: its host name stays the
+//! same, and the idle connections of its clients stay open.
 
 use skep_objects::{
     host_names::HostNames, labels::HOST_NAMES, ports::KEEPALIVE_SYSCTL, volumes::spec_name,

@@ -30,6 +30,7 @@ pub fn prepare(
     if is_job_spec(&draft.spec) {
         return;
     }
+
     let running = context.container(draft.name());
     let has_check = match &draft.container.healthcheck {
         Some(check) => check.test.first().is_none_or(|kind| kind != "NONE"),
@@ -37,6 +38,9 @@ pub fn prepare(
             running.is_some_and(|running| has_start_period(running) && test(running).is_empty())
         }),
     };
+
+    // Adding a default would restart a running service, so that is postponed until it restarts
+    // anyway.
     let name = draft.name().to_owned();
     let may_add = |has_it: fn(&ContainerSpec) -> bool, report: &mut Report| {
         let may = running.is_none_or(has_it) || context.restarting.contains(&name);
@@ -45,6 +49,7 @@ pub fn prepare(
         }
         may
     };
+
     let names = own_names(draft, objects, has_check);
     if !names.is_empty() && may_add(|running| running.labels.contains_key(OWN_NAMES), report) {
         resolve_locally(draft, &names, host_names, report);

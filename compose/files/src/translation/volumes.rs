@@ -106,7 +106,8 @@ pub fn check_host_paths(
     }
 }
 
-/// The home folder is that of whoever deploys, and `sudo` changes it.
+/// Checks a mount below the home folder. That folder depends on the user who deploys, and `sudo`
+/// changes it.
 fn check_home(
     project: &ComposeProject,
     path: &Path,
@@ -121,10 +122,13 @@ fn check_home(
         variable("SUDO_HOME").map_or(Path::new("/home").join(user), PathBuf::from).join(rest)
     });
     let of_user = of_user.filter(|of_user| of_user != path);
+
+    // The user probably means the path that was deployed before, or else the one without `sudo`.
     let meant = match before.map(|before| Path::new(&before.source)) {
         Some(before) => Some(before).filter(|before| *before != path && before.ends_with(rest)),
         None => of_user.as_deref().filter(|of_user| of_user.exists()),
     };
+
     let (home, path) = (home.display(), path.display());
     if let Some(meant) = meant {
         let meant = meant.display();
@@ -157,7 +161,7 @@ pub fn inherit(drafts: &mut [Draft], report: &mut Report) -> Result<(), Error> {
     let mut links = Vec::new();
     for (index, draft) in drafts.iter().enumerate() {
         let Some(list) = draft.entry.get("volumes_from") else { continue };
-        // Of two mounts at one path, the later wins.
+        // If two mounts have the same target, the later one wins.
         for entry in Vec::from_iter(list.items()?).into_iter().rev() {
             let text = entry.text()?;
             let (key, access) = text.split_once(':').unwrap_or((text, "rw"));

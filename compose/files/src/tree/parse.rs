@@ -223,11 +223,13 @@ fn scalar(
         }
         Some((handle, suffix)) => (plain, merge_tag(&location, handle, suffix)?),
     };
+
     if plain && text.starts_with(['“', '”', '„', '‘', '’']) && text.ends_with(['“', '”', '‘', '’'])
     {
         let cause = format!("typographic quotes around {text}: write \"…\" with straight quotes");
         return Err(Error::at(&location, cause));
     }
+
     let value = match text.as_str() {
         "" | "~" | "null" | "Null" | "NULL" if plain => Value::Null,
         _ => Value::Text(Text { text, plain }),

@@ -1,4 +1,4 @@
-//! What is kept of a stack's files, and edits of them without the project's folder.
+//! Tests the kept copy of a stack's files, and edits of it without the project's folder.
 
 use skep_compose::{Edit, Edited, Error, Objects, Project};
 use skep_proto::skep::ProjectFiles;

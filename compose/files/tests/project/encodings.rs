@@ -53,6 +53,7 @@ fn syntax_errors_name_the_line() {
         let found = file(text).error();
         assert!(found.starts_with(error), "{found}\n{error}");
     }
+
     let latin1 = Files::new(&[("compose.yaml", b"services:\n  web:\n    image: M\xFCller\n")]);
     assert_eq!(
         latin1.error(),

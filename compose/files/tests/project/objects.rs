@@ -22,6 +22,7 @@ services:
   migration: {image: a}
   cache: {image: a}
 ";
+
     let objects = file(text).objects().unwrap();
     let after = |service: &str, condition, required| Dependency {
         service: service.into(),
@@ -192,6 +193,7 @@ fn errors_name_the_value_and_what_to_write() {
             format!("compose.yaml:{}: {error}", if fields.contains('\n') { 5 } else { 4 })
         );
     }
+
     assert_eq!(
         file("services:\n  web: {}").error(),
         "compose.yaml:2: services.web: missing 'image: NAME'"

@@ -1,5 +1,5 @@
-//! Who deploys, and which files Git tracks there. A fresh clone lacks the other files, and that
-//! must not look like their deletion.
+//! Identifies the user who deploys, and the files that Git tracks in their checkout. A fresh clone
+//! lacks the other files, and that must not look like their deletion.
 
 use std::{
     collections::BTreeSet,
@@ -8,12 +8,13 @@ use std::{
 
 use skep_folder_copy::merge::{Kind, digest};
 
-/// What a volume's list has as the origin of a file that Git tracks.
+/// The origin that a volume's file list records for a file that Git tracks.
 pub const IN_GIT: u64 = 0;
-/// What it has for any other file of a seed. Containers may have written that before it was copied.
+/// The origin recorded for any other file of a seed. Containers may have written such a file before
+/// it was copied.
 pub const FROM_SEED: u64 = 1;
 
-/// What is known about the folder that is deployed.
+/// The known facts about the folder that is deployed.
 #[derive(Clone, Default)]
 pub struct Checkout {
     /// The user who deploys, or the login and its machine.

@@ -39,12 +39,13 @@ pub struct Comparison {
     pub missing: Vec<String>,
 }
 
-/// What the checkout and the user say, by the paths in the volume.
+/// The facts about the checkout and the user's choices, for a comparison. Paths are those in the
+/// volume.
 pub struct Request<'r> {
     /// The paths that were scanned.
     pub roots: &'r [&'r str],
     pub has_git: bool,
-    /// What the list has for the untracked files of whoever deploys.
+    /// The origin that the file list records for the untracked files of the user who deploys.
     pub origin: u64,
     /// Whether a path is in a submodule that is not checked out.
     pub lacks_submodule_of: &'r dyn Fn(&str) -> bool,

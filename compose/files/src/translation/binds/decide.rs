@@ -18,14 +18,14 @@ const SUBPATHS_SINCE: u32 = 26;
 
 #[derive(Default)]
 pub enum Decision {
-    /// It does not exist, and becomes an empty volume.
+    /// The path does not exist, and becomes an empty volume.
     #[default]
     Missing,
-    /// It has only folders, and becomes an empty volume.
+    /// The path contains only folders, and becomes an empty volume.
     Empty(Content),
     /// Its content is sent with each deployment.
     Files(Content),
-    /// It is a volume already, or becomes one with a copy. The flag says that it is a single file.
+    /// The path is a volume already, or becomes one with a copy. The flag is set for a single file.
     Volume(Start, bool),
     Refused(String),
 }

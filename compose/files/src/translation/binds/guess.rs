@@ -1,5 +1,5 @@
-//! What the content of a bind mount probably is. Each guess is reported, and the file can overrule
-//! it with `:ro`, as the user can with `--seed`.
+//! Guesses the kind of content in a bind mount. Each guess is reported. The Compose file can
+//! overrule it with `:ro`, and the user with `--seed`.
 
 use std::path::Path;
 

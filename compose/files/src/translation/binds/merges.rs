@@ -32,14 +32,14 @@ pub struct FileMerge {
     roots: Vec<Root>,
 }
 
-/// What is known about the files that a volume has.
+/// The known state of a volume's files before a merge.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MergeBase {
-    /// It is created with the wanted ones.
+    /// The volume is new, and is created with the wanted files.
     New,
-    /// It is from a version that kept no list.
+    /// The volume comes from a version of Skep that kept no file list.
     Unknown,
-    /// It has got these.
+    /// The volume has received these files.
     Known(VolumeFiles),
 }
 
@@ -222,7 +222,7 @@ impl Binds<'_, '_> {
         for path in merge.wanted.paths.keys() {
             self.scan(merge, path, &skipped, &mut scan);
         }
-        // What is too large to be code in a seed is data.
+        // In a seed, anything that is too large to be code counts as data.
         let is_seed = merge.base.list().is_none() && !merge.wanted.follows_removals;
         for (path, why) in &scan.unknown {
             if is_seed && matches!(why, Unknown::TooLarge | Unknown::LargeFile) {

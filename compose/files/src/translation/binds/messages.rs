@@ -159,7 +159,7 @@ impl Binds<'_, '_> {
             report.note(entry, what, format!("{replace} overwrites what it has"));
         }
 
-        // What Git ignores in a folder of data is from a local run, and needs no warning.
+        // Files that Git ignores in a data folder come from a local run, and need no warning.
         let has_git = self.context.checkout.tracked.is_some();
         let meant = found.withheld.iter().filter(|file| !has_git || file.checkout == IN_GIT);
         let meant = Vec::from_iter(meant.map(|file| file.path.clone()));

@@ -25,7 +25,7 @@ const DATA_LIMIT: (usize, u64) = (5_000, BYTES_MAX);
 
 const ADVICE: &str = "put it into an image, name what is data with --data PATH";
 
-/// What a checkout has, by the paths in the volume.
+/// The files of a checkout, by their paths in the volume.
 #[derive(Default)]
 pub struct Scan {
     pub files: BTreeMap<String, VolumeFile>,
@@ -72,7 +72,7 @@ impl Binds<'_, '_> {
         let mut listing =
             list(all(), if merge.is_data(path) { DATA_LIMIT } else { CODE_LIMIT }, &mut is_own);
         if listing.is_none() && merge.is_data(path) {
-            // Of much data, only what can be deployed is listed.
+            // The data folder is too large, so list only the files that can be deployed.
             let has_named =
                 |it: &Path| self.choices.of("replace").any(|named| named.starts_with(it));
             let may_follow =

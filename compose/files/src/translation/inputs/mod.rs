@@ -123,7 +123,7 @@ impl Comparison<'_> {
             if self.current.has_looked_for(&old) {
                 self.compare_absent(&old);
             } else if self.project.is_partial() {
-                // It may belong to a service that this deployment leaves out.
+                // The input may belong to a service that this deployment leaves out.
                 next.insert(key, old);
             }
         }

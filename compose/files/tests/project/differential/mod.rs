@@ -53,6 +53,7 @@ fn compare(generate: fn(&mut Random) -> Case) {
         Ok(seeds) => (seeds.parse().unwrap(), CASES),
         Err(_) => (1, REJECTED_CASES_MAX),
     };
+
     for seed in 0..seeds {
         let mut random = Random(rand::rngs::StdRng::seed_from_u64(seed));
         let folder = tempfile::tempdir().unwrap();
@@ -63,6 +64,8 @@ fn compare(generate: fn(&mut Random) -> Case) {
         let (accepted, rejected): (Vec<_>, Vec<_>) =
             cases.iter().partition(|(skep, _)| skep.is_ok());
         assert!(accepted.len() > CASES / 3, "seed {seed}: too few valid cases: {rejected:?}");
+
+        // Compose reads all accepted cases in one batch, and each rejected case alone.
         let batches = std::iter::once(&accepted[..]).chain(rejected.chunks(1).take(rejected_max));
         let mut differences = Vec::new();
         for batch in batches {

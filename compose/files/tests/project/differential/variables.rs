@@ -35,10 +35,12 @@ fn statement(random: &mut Random) -> String {
         ];
         return random.pick(&other).into();
     }
+
     let prefix = random.pick(&["", "", "", "", " ", "\t", "export ", "export\t ", "\u{a0}"]);
     let name = random.pick(&NAMES);
     let separator = random.pick(&["=", "=", "=", "=", " = ", "=\t", "\t=", ":", ": ", "= "]);
     let quote = random.pick(&["", "", "'", "\"", "\""]);
+
     let mut value = String::new();
     for _ in 0..random.number(0..5) {
         value += &match random.number(0..8) {
@@ -59,6 +61,7 @@ fn statement(random: &mut Random) -> String {
             _ => random.pick(&["\n", "\n# a\n", "\\\n"]).to_owned(),
         };
     }
+
     let end =
         random.pick(&["\n", "\n", "\n", "\n", " \n", " # c\n", "#c\n", "\t# c\n", " ", "x\n"]);
     format!("{prefix}{name}{separator}{quote}{value}{quote}{end}")

@@ -14,6 +14,7 @@ pub fn of_skep(case: &SavedCase) -> Result<Value, skep_compose::Error> {
     let project = load(&source)?;
     let objects = project.objects("test")?;
     let Some(service) = objects.services.first() else { return Ok(Value::Null) };
+
     let spec = &service.spec;
     let (task, mut container) = (spec.task.as_ref().unwrap(), container(spec));
     container.labels.remove("com.docker.stack.namespace");
@@ -26,6 +27,7 @@ pub fn of_skep(case: &SavedCase) -> Result<Value, skep_compose::Error> {
     let reasons: String = project.notes().iter().map(|note| format!("{} ", note.reason)).collect();
     let grace =
         container.stop_grace_period.map(|time| std::time::Duration::try_from(time).unwrap());
+
     Ok(without_defaults(json!({
         "env": container.env,
         "labels": container.labels,

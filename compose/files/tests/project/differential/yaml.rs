@@ -78,6 +78,7 @@ fn word(random: &mut Random) -> String {
             random.pick(&["", "", "Z", "+02:00", "-05:30", "+02", " Z"])
         );
     }
+
     let words = [
         "",
         "~",
@@ -307,6 +308,7 @@ fn block_list(random: &mut Random) -> String {
     let indent = random.pick(&["", " ", "  ", "      "]);
     let mut text =
         format!("{}:", random.pick(&["environment", "labels", "command", "'command'", "command "]));
+
     for name in ["A", "B", "C"].iter().take(random.number(1..4)) {
         let gap = random.pick(&[" ", " ", "   ", "\n        ", " # c\n        "]);
         let value = random.pick(&[

@@ -1,4 +1,4 @@
-//! What a project keeps from Compose: host names, anonymous volumes, and folders in place.
+//! Tests that an adopted project keeps its host names, anonymous volumes and in-place folders.
 
 use std::collections::BTreeSet;
 

@@ -46,6 +46,7 @@ fn a_folder_becomes_configs_and_secrets_that_hide_those_of_the_image() {
     let project = project("./conf:/c/:ro", &files);
     set_mode(&project, "conf/bin/run", 0o775);
     set_mode(&project, "conf/private", 0o640);
+
     let up = project.up();
     assert_eq!(
         up.mounts("web"),

@@ -27,6 +27,7 @@ volumes:
   bound: {driver_opts: {type: none, o: bind, device: /srv/bound}}",
     )
     .up();
+
     for (key, group, sticky) in [
         ("a", Some("shop_a"), Some("true")),
         ("b", Some("shop_a"), None),
@@ -40,6 +41,7 @@ volumes:
     ] {
         assert_eq!((up.label(key, DATA_GROUP), up.label(key, STICKY)), (group, sticky), "{key}");
     }
+
     let placement = up.spec("c").task.as_ref().unwrap().placement.clone().unwrap();
     assert_eq!(placement.constraints, ["node.role==worker"]);
     assert_eq!(placement.platforms[0].architecture, "amd64");

@@ -137,6 +137,7 @@ impl Tool for Swarm {
             renamed: paths("--renamed"),
             ..self.context.clone()
         };
+
         let search = Search {
             name: Some("shop".into()),
             working_folder: project.folder.clone(),
@@ -146,6 +147,8 @@ impl Tool for Swarm {
         let translation = translation.map_err(|all| {
             Refused(String::from_iter(all.iter().map(|error| format!("{error}\n"))))
         })?;
+
+        // Check all merges for conflicts before any volume changes.
         let conflicts = translation
             .merges
             .iter()
@@ -154,6 +157,7 @@ impl Tool for Swarm {
         if !conflicts.trim().is_empty() {
             return Err(Refused(conflicts));
         }
+
         for merge in &translation.merges {
             assert_eq!(self.merge(merge, false).unavailable, [""; 0]);
         }
@@ -164,6 +168,7 @@ impl Tool for Swarm {
                 put(&self.folder.join(path), Some(&content));
             }
         }
+
         self.context.record = translation.record;
         self.start(
             translation.objects,

@@ -1,4 +1,4 @@
-//! What a checkout lists for a volume, and which content it sends.
+//! Tests which files a checkout lists for a volume, and which content it sends.
 
 use std::{fs, os::unix::fs::symlink};
 

@@ -1,4 +1,5 @@
-//! What restricts a service under Compose is enforced or refused, and never dropped.
+//! Tests that each restriction on a service under Compose is enforced or refused, and never
+//! dropped.
 
 use skep_compose::Context;
 use skep_objects::labels::{HTTPS, RUNS_ONCE};

@@ -1,4 +1,4 @@
-//! What a service needs to start and to be updated as under Compose.
+//! Tests the settings that make a service start and update as it does under Compose.
 
 use skep_compose::{Context, START_PERIOD};
 use skep_objects::labels::MIN_ENGINE;

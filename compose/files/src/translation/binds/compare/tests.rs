@@ -1,4 +1,4 @@
-//! What becomes of a file that the volume has got, when the checkout differs.
+//! Tests the handling of a deployed file when the checkout differs from the volume.
 
 use skep_proto::skep::MountedPath;
 

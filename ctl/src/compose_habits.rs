@@ -1,4 +1,4 @@
-//! What users of `docker compose` type, and `skep` spells differently.
+//! Handles commands and options of `docker compose` that `skep` spells differently.
 
 use std::ffi::OsString;
 
@@ -90,7 +90,7 @@ fn respell_wait(words: &mut Vec<OsString>) {
     }
 }
 
-/// What to type in place of a command, or of a command with an option, that is refused.
+/// Returns the `skep` equivalent of a refused command, or of a command with a refused option.
 pub fn tip(word: &str) -> Option<&'static str> {
     TIPS.iter().find(|(known, _)| *known == word).map(|(_, tip)| *tip)
 }

@@ -15,7 +15,7 @@ use skep_proto::skep::ResticAccess;
 use crate::{env_file, is_standard};
 
 const HEADING: &str = "Access to the repository";
-/// What is taken from the environment without `--env-file`, by the beginning of the URL.
+/// The environment variables that are inherited without `--env-file`, by the prefix of the URL.
 const INHERITED: [(&str, &[&str]); 2] = [
     ("s3:", &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"]),
     ("rest:", &["RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD"]),

@@ -32,7 +32,7 @@ pub struct Create {
     file: PathBuf,
 }
 
-/// What the operator is told if nothing seals the backup.
+/// The warning for a backup that is not sealed.
 const OPEN: &str = "Warning: the backup is not sealed: anyone who can read it controls the swarm and reads its secrets; use --passphrase-file";
 
 impl Create {

@@ -113,7 +113,8 @@ impl Add {
         })
     }
 
-    /// What the operator must keep, and how to rebuild the swarm with it.
+    /// Returns lines that tell the operator which credentials to keep, and how to rebuild the swarm
+    /// with them.
     fn advice(&self, access: &ResticAccess, shown_url: &str, is_locked: bool) -> Vec<String> {
         let has_variables = !access.environment.is_empty();
         let url = if shown_url == access.url { "the URL" } else { "the URL with its password" };

@@ -50,6 +50,7 @@ pub async fn restore(
     let saved = Saved::new(objects);
     let mut live = directory(&session.connection).await?;
     let wanted = saved.with_references(options.wanted, options.with_missing, &live)?;
+
     for selector in wanted {
         let outcome = match selector.kind {
             Kind::Network => {
@@ -117,8 +118,8 @@ async fn restore_network(
     Ok("created")
 }
 
-/// Creates a secret or config. Of one that exists only the labels can change: managers refuse other
-/// data.
+/// Creates a secret or config. If it exists, only its labels are updated, because managers refuse
+/// other data.
 async fn restore_payload(
     session: &Session,
     payload: Payload,
@@ -131,6 +132,7 @@ async fn restore_payload(
         payload::Kind::Secret => &mut live.secrets,
         payload::Kind::Config => &mut live.configs,
     };
+
     if !ids.contains_key(&name) {
         if dry_run {
             ids.insert(name, String::new());
@@ -140,9 +142,11 @@ async fn restore_payload(
         ids.insert(name, payloads::create(connection, &payload).await.map_err(failed)?);
         return Ok("created");
     }
+
     if dry_run {
         return Ok("exists; its labels would be updated, its data cannot change");
     }
+
     let selection = Selection { names: vec![name.clone()], ..Selection::default() };
     let stored = payloads::list(connection, kind, selection).await?;
     let stored = stored.into_iter().find(|stored| stored.payload.name == name);
@@ -167,7 +171,7 @@ async fn show_service(
 ) -> Result<(), Failure> {
     let name = name_of(&spec);
     let service: Option<Service> = named(&session.connection, &name).await?;
-    // What would be created has no ID yet.
+    // Objects that a dry run would create have no ID yet.
     let mut there = live.clone();
     for ids in [&mut there.networks, &mut there.secrets, &mut there.configs] {
         ids.retain(|_, id| !id.is_empty());

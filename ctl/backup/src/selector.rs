@@ -1,4 +1,4 @@
-//! What `--only` names: an object by its kind and its name.
+//! Parses the values of `--only`, each of which selects an object by its kind and name.
 
 use std::{fmt, str::FromStr};
 

@@ -1,4 +1,5 @@
-//! What a restore means for the data in local volumes. A backup has their pins, but not their data.
+//! Warns about the data in local volumes during a restore. A backup has the volumes' pins, but not
+//! their data.
 
 use std::collections::{BTreeMap, BTreeSet};
 

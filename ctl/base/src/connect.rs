@@ -282,7 +282,8 @@ impl Connection {
         WorkloadsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// Who uses networks, and whether what was given out agrees.
+    /// Returns the client that reports the usage of networks, and checks their allocations for
+    /// conflicts.
     pub fn networks(&self) -> NetworksClient<Channel> {
         NetworksClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }

@@ -62,7 +62,7 @@ pub enum Failure {
     /// A file or the standard input could not be read.
     #[error("cannot read {what}: {source}")]
     Input { what: String, source: io::Error },
-    /// What was read or asked for is not acceptable, although the command line was well formed.
+    /// The input or the request is not acceptable, although the command line was well formed.
     #[error("{0}")]
     Invalid(String),
     /// A usage error.
@@ -95,7 +95,7 @@ pub enum Failure {
     /// A part of the logs did not come.
     #[error("the logs of {name} are incomplete: {}", one_line(why))]
     IncompleteLogs { name: String, why: String },
-    /// What the managers gave out does not agree with itself.
+    /// The managers' network allocations conflict with each other.
     #[error(
         "{count} network {} found; see docs/operations/troubleshooting.md",
         if *count == 1 { "conflict" } else { "conflicts" }
@@ -154,7 +154,7 @@ impl Failure {
         Failure::Call { doing: doing.clone(), status: status.clone(), hint }
     }
 
-    /// What is left when it is no failure that an object is not there.
+    /// Drops the "not found" failures, for callers to which a missing object is no error.
     pub fn without_missing(self) -> Result<(), Failure> {
         match self {
             Failure::NotFound { .. } => Ok(()),
@@ -256,8 +256,8 @@ fn is_worker(daemon: &GetStatusResponse) -> bool {
     daemon.role == "swarm-worker"
 }
 
-/// What to do about a daemon that is not an active manager, or that says what is wrong with it.
-/// Does not repeat that.
+/// Returns advice for a daemon that is not an active manager, or that reports an error. The advice
+/// does not repeat that error.
 pub fn advice(daemon: &GetStatusResponse) -> Option<String> {
     let advice = match daemon.state() {
         _ if !daemon.original.is_empty() => "see 'skep status'".into(),
@@ -292,7 +292,8 @@ fn cut_off_advice(worker: &GetStatusResponse) -> String {
     )
 }
 
-/// What helps against an error of a daemon, by the words that the system and skepd have for it.
+/// Returns the remedy for a daemon's error, which is recognized by the wording of the operating
+/// system or of skepd.
 fn remedy(error: &str) -> Option<&'static str> {
     let table: [(&[&str], &str); 9] = [
         (&["No space left", "quota exceeded"], "free disk space; skepd then continues by itself"),

@@ -20,7 +20,7 @@ const COLUMNS: &[Column] = &[
     column("ObjectIDs", "OBJECTS"),
 ];
 
-/// What a command calls each severity. The words are part of its JSON.
+/// Maps each severity to a command's word for it. The words are part of the command's JSON.
 pub type Words = fn(Severity) -> &'static str;
 
 /// Prints the findings as asked, in their order.
@@ -118,6 +118,7 @@ mod tests {
             .advice(Risk::None, "Go.")
             .actions([remove, Action::shell(Risk::None, "free -m")])
             .objects([node]);
+
         let node = json!({ "Kind": "node", "ID": "n1", "Name": "a" });
         let expected = json!({
             "ID": "node-down",
@@ -138,6 +139,7 @@ mod tests {
                 { "Kind": "run", "Object": null, "SkepArgs": null, "ShellLine": "free -m" },
             ],
         });
+
         assert_eq!(row(&finding, words), expected);
     }
 

@@ -1,5 +1,5 @@
-//! What commands read: payloads from files, keys from the terminal or a pipe, and the syntax of
-//! options. Keys are wiped from memory when dropped.
+//! Reads the input of commands: payloads from files, keys from the terminal or a pipe, and the
+//! syntax of options. Keys are wiped from memory when dropped.
 
 use std::{
     collections::BTreeMap,

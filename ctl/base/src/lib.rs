@@ -1,4 +1,5 @@
-//! What all commands of `skep` share: the connection to a daemon, input, output and errors.
+//! The code that all commands of `skep` share: the connection to a daemon, input, output and
+//! errors.
 //!
 //! `target` chooses the daemon, and `connect` and `remote` connect to it. `objects`, `resolve` and
 //! `stored` find objects. `output`, `fields` and `page` print them; their JSON is made in the crate

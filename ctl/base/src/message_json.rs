@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_whole_but_for_credentials_and_empty_parts() {
+    fn json_omits_only_credentials_and_empty_fields() {
         let container = ContainerSpec {
             image: "nginx".into(),
             env: vec!["A=1".into(), String::new()],
@@ -122,6 +122,7 @@ mod tests {
             }),
             ..ServiceSpec::default()
         };
+
         assert_eq!(
             message_json("ServiceSpec", &spec),
             json!({

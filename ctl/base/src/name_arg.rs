@@ -65,7 +65,8 @@ impl NameArg {
     pub const CONFIG: NameArg =
         NameArg { kind: Some(Kind::Config), keys: SOURCE, ..NameArg::OF_GROUP };
 
-    /// What the names are of, in a command of this group.
+    /// Returns the kind of object to complete: the argument's own kind, or else that of the command
+    /// group.
     pub fn kind(&self, group: Option<Kind>) -> Option<Kind> {
         self.kind.or(group)
     }

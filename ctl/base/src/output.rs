@@ -1,4 +1,4 @@
-//! What a command prints: tables, JSON, field lists, or identifiers alone.
+//! Prints the output of commands: tables, JSON, field lists, or only identifiers.
 
 use std::{
     borrow::{Borrow, Cow},

@@ -21,7 +21,7 @@ pub async fn resolve<S: Stored>(connection: &Connection, given: &str) -> Result<
     match S::get(connection, given).await {
         Ok(Some(object)) => return Ok(object),
         Ok(None) => {}
-        // What can be no id is refused as an invalid argument by some and not found by others.
+        // For a malformed ID, some calls answer "invalid argument" and others "not found".
         Err(status) if matches!(status.code(), Code::NotFound | Code::InvalidArgument) => {}
         Err(status) => return Err(Failure::call(doing())(status)),
     }

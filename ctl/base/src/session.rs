@@ -1,4 +1,4 @@
-//! What a command works with.
+//! The connection and the output that a command uses.
 
 use crate::{connect::Connection, output::Output};
 

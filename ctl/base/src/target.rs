@@ -59,7 +59,8 @@ pub(crate) fn token_variable() -> Option<Zeroizing<String>> {
     (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
 }
 
-/// The same, unless it is a join token: `skepd` reads those from a variable of the same name.
+/// Returns the value of the token's variable, unless it is empty or a join token. `skepd` reads
+/// join tokens from a variable of the same name.
 fn user_token_variable() -> Option<Zeroizing<String>> {
     let Some(text) = token_variable() else {
         // A pipeline's secret may be missing.

@@ -93,7 +93,7 @@ const ALLOWED: &[Allowed] = &[
         ["stack", "redeploy"],
         &["--detach", "--deployment", "--file", "--env-file", "--prune", "--with-registry-auth"],
     ),
-    // It shows the content of files, so a read-only dashboard refuses it.
+    // This shows the content of files, so a read-only dashboard refuses it.
     changes(["stack", "files"], &["--format", "--deployment"]),
     // Only those who may deploy see the names, so a read-only dashboard refuses it.
     changes(["env", "ls"], &["--format", "--project-name"]),
@@ -108,7 +108,7 @@ const ALLOWED: &[Allowed] = &[
     changes(["secret", "create"], &["--label"]),
     changes(["secret", "replace"], &["--detach"]),
     changes(["secret", "rm"], &[]),
-    // It shows the content, so a read-only dashboard refuses it.
+    // This shows the config's content, so a read-only dashboard refuses it.
     changes(["config", "inspect"], &["--format"]),
     changes(["config", "create"], &["--label"]),
     changes(["config", "replace"], &["--detach"]),
@@ -222,6 +222,7 @@ mod tests {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             assert_eq!(verdict(&words), expected, "{line}");
         }
+
         assert_eq!(verdict(&vec!["a".to_owned(); WORDS_MAX + 1]), Verdict::Refused);
     }
 }

@@ -23,7 +23,7 @@ pub enum Hosts {
     Loopback,
     /// The hosts that the certificate is valid for, and loopback hosts.
     Certificate(CertificateDer<'static>),
-    /// That of a reverse proxy. A proxy may also send the address that it connects to.
+    /// The public host of a reverse proxy. A proxy may also send the address that it connects to.
     Proxy(PublicUrl),
 }
 

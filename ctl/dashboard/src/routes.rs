@@ -35,7 +35,7 @@ use crate::{
 
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// The same for a command with its files, which only a session can send.
+/// The largest body of a request to run a command with its files, which only a session can send.
 const COMMAND_BYTES_MAX: usize = 8 << 20;
 /// Streams at once, of changes, logs and terminals together.
 const STREAMS_MAX: usize = 256;

@@ -42,7 +42,7 @@ const ATTEMPT_SECONDS: u32 = 600;
 const SESSION_COOKIE: &str = "";
 const ATTEMPT_COOKIE: &str = "-attempt";
 
-/// Who has sent a request. It is an extension of every request that has passed the guard.
+/// The sender of a request. It is an extension of every request that has passed the guard.
 #[derive(Clone)]
 pub struct Browser {
     host: Authority,
@@ -144,7 +144,7 @@ impl axum::response::IntoResponse for Failed {
     }
 }
 
-/// What a page needs to know of its session, or to start one.
+/// Returns the details that a page needs about its session, or to start one.
 pub async fn describe(
     State(context): State<Context>,
     Extension(browser): Extension<Browser>,
@@ -220,6 +220,7 @@ pub async fn sign_in(
                 redirect_uri: browser.redirect_uri(&context),
                 secret: secret.to_owned(),
             };
+
             let request = attempt
                 .sign_in_request(&query)
                 .map_err(|error| Status::unauthenticated(error.to_string()))?;
@@ -227,6 +228,7 @@ pub async fn sign_in(
             start_for_user(&context, token.parse().map_err(Status::internal)?).await?
         }
     };
+
     Ok((
         StatusCode::NO_CONTENT,
         browser.set_cookie(&context, SESSION_COOKIE, &secret, SESSION_SECONDS),

@@ -43,7 +43,8 @@ struct State {
     following: Option<Following>,
 }
 
-/// What the user sees with one set of grants. Dropping it ends the streams of their pages.
+/// The live view of the swarm for a user with one set of grants. Dropping it ends the streams of
+/// the user's pages.
 struct Following {
     live: Live,
     ended: CancellationToken,

@@ -1,4 +1,5 @@
-//! What the server answers to whom. There is no daemon behind it: refusals do not need one.
+//! Tests which requests the server accepts, and from whom. No daemon runs, because refusals do not
+//! need one.
 
 use axum::{body::Body, extract::Request};
 use http::{HeaderMap, Method, StatusCode};
@@ -98,7 +99,7 @@ async fn only_our_own_pages_change_something_and_only_by_post() {
             StatusCode::FORBIDDEN,
         ),
         (Method::POST, &[("host", "evil.example"), own, JSON], StatusCode::MISDIRECTED_REQUEST),
-        // What a form of another site can send.
+        // A form on another site can send a request like this, without the JSON content type.
         (Method::POST, &[HOST, own, ORIGIN], StatusCode::UNSUPPORTED_MEDIA_TYPE),
         (Method::GET, &[HOST, own], StatusCode::METHOD_NOT_ALLOWED),
     ] {

@@ -206,7 +206,8 @@ impl Builds<'_> {
 }
 
 impl Service {
-    /// That of the file, or else those of the Linux nodes that the constraints allow.
+    /// Returns the platforms to build for: the one in the Compose file, or else those of the Linux
+    /// nodes that the constraints allow.
     fn platforms(&self, nodes: &[Node]) -> BTreeSet<String> {
         if let Some(platform) = &self.platform {
             return [if platform.contains('/') {

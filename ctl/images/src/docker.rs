@@ -9,7 +9,7 @@ use tokio::process::Command;
 /// The first version of Compose that reads all documents of a file.
 const DOCUMENTS_SINCE: [u32; 2] = [2, 24];
 
-/// What `docker image inspect` says.
+/// The output of `docker image inspect`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct LocalImage {
@@ -88,7 +88,7 @@ impl Compose {
     }
 }
 
-/// What the command prints, which must succeed.
+/// Runs `docker` with these arguments, and returns its standard output. Fails if the command fails.
 pub async fn output(arguments: &[&str]) -> Result<String, Failure> {
     finish(command("docker").args(arguments).stdout(Stdio::piped()), arguments).await
 }

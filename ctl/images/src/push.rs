@@ -59,6 +59,7 @@ impl Push {
                 (Source::Engine(vec![image]), Some(name))
             }
         };
+
         let name = self.name.or(own_name).unwrap_or_default();
         let Some(reference) = ImageReference::parse(&name) else {
             let advice = "give the image a name in lower case, such as --name web:1";
@@ -71,6 +72,7 @@ impl Push {
             tag: tag.to_owned(),
             ..Default::default()
         };
+
         let connection = &session.connection;
         let platforms = Platforms::of(&platforms::nodes(connection).await?);
         let sending = Sending { connection, request, source, platforms, is_quiet: self.quiet };

@@ -69,6 +69,7 @@ impl Update {
                 "stack {stack} has no service with the tag of a registry; see 'skep stack ls'"
             )));
         }
+
         let (unchecked, new): (Vec<_>, Vec<_>) =
             images.iter().partition(|image| image.new_digest.is_empty());
         let mut failures = Vec::from_iter(unchecked.iter().map(|image| refusal("check", image)));
@@ -88,6 +89,8 @@ impl Update {
                 .output
                 .line(format!("No new images for {services} with the tag of a registry"))?;
         }
+
+        // An image that is held back is a failure only if the user has named its service.
         if !self.services.is_empty() && !self.dry_run {
             let held = new.iter().filter(|image| !image.obstacle.is_empty());
             failures.extend(held.map(|image| refusal("update", image)));
@@ -97,6 +100,7 @@ impl Update {
                 "Nothing was updated. To apply an image that is held back, name its service."
             );
         }
+
         if !updates.is_empty() && !self.wait.is_detached() {
             for update in self.follow(&session, &updates).await? {
                 match outcome(&update) {
@@ -125,7 +129,7 @@ impl Update {
         }
     }
 
-    /// Returns the updates when all have ended.
+    /// Waits until all updates have ended, and returns their final states.
     async fn follow(
         &self,
         session: &Session,
@@ -137,6 +141,7 @@ impl Update {
             hint: "they continue; run the command again to follow them".to_owned(),
             interrupted: "interrupted; the updates continue".to_owned(),
         };
+
         let mut printed = BTreeMap::new();
         let poll = async || {
             let request = connection.request(ListImageUpdatesRequest {});
@@ -149,6 +154,8 @@ impl Update {
                     "the result of an update is gone; see 'skep doctor'".into(),
                 ));
             }
+
+            // Print each step once.
             for update in listed.iter().filter(|_| !self.wait.is_quiet()) {
                 if let Some(step) = step(update)
                     && printed.insert(update.number, step.clone()).as_ref() != Some(&step)
@@ -156,9 +163,11 @@ impl Update {
                     eprintln!("{}: {}", service_names(update), one_line(&step));
                 }
             }
+
             let are_over = listed.iter().all(has_ended);
             Ok(if are_over { Progress::Done(listed) } else { Progress::Running(String::new()) })
         };
+
         self.wait.start().until(messages, poll).await
     }
 }
@@ -168,7 +177,7 @@ fn refusal(verb: &str, image: &ImageStatus) -> Failure {
     Failure::Invalid(format!("cannot {verb} the image of {service_name}: {}", one_line(obstacle)))
 }
 
-/// What an update does now, if that is worth a line.
+/// Describes the current step of an update. Returns `None` if it is not worth a line.
 fn step(update: &ImageUpdate) -> Option<String> {
     match update.phase() {
         Phase::Waiting if !update.message.is_empty() => {

@@ -28,7 +28,7 @@ const QUEUE_MAX: usize = 4;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 
-/// What has been sent so far.
+/// The bytes and layers that have been sent so far.
 #[derive(Debug, Default)]
 pub struct Sent {
     /// As they have travelled.

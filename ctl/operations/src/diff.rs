@@ -1,4 +1,4 @@
-//! What differs between two specs, field by field, in the words of an inspected service.
+//! Compares two specs field by field, with the field names of an inspected service.
 
 use std::collections::{BTreeMap, HashMap};
 

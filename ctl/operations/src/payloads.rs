@@ -64,6 +64,7 @@ pub async fn update(
 ) -> Result<Option<Meta>, Status> {
     let (id, version) = (stored.id.clone(), stored.version);
     let payload = Payload { labels, data, ..stored.payload.clone() };
+
     let mut control = connection.control();
     Ok(match payload.kind {
         Kind::Secret => {

@@ -6,7 +6,7 @@ use skep_proto::skep::{FilterRejection, PlacementExplanation};
 /// Number of nodes that are listed under a filter, unless `--verbose` is given.
 pub const NODES_SHOWN: usize = 5;
 
-/// The nodes that each filter rejects for `tasks`, as text.
+/// Formats the nodes that each filter rejects for `tasks`.
 pub fn placement_lines(
     placement: &PlacementExplanation,
     tasks: &[String],
@@ -18,6 +18,7 @@ pub fn placement_lines(
         tasks => tasks.join(", "),
     };
     let mut lines = vec![format!("{tasks}: {nodes_suitable} of {nodes_total} nodes are suitable")];
+
     for FilterRejection { filter, nodes_total, nodes_only, nodes, hint } in rejections {
         let alone = match nodes_only {
             0 => String::new(),
@@ -25,6 +26,7 @@ pub fn placement_lines(
         };
         let nodes_word = if *nodes_total == 1 { "node" } else { "nodes" };
         lines.push(format!("  {filter} rejects {nodes_total} {nodes_word}{alone}"));
+
         for node in nodes.iter().take(nodes_shown) {
             let host = if node.hostname.is_empty() { &node.node_id } else { &node.hostname };
             lines.push(format!("    {}: {}", one_line(host), one_line(&node.detail)));
@@ -34,10 +36,12 @@ pub fn placement_lines(
         if left > 0 {
             lines.push(format!("    … and {left} more nodes"));
         }
+
         if !hint.is_empty() && !hints.contains(hint) {
             lines.push(format!("    hint: {}", one_line(hint)));
         }
     }
+
     lines.extend(hints.iter().map(|hint| format!("  hint: {}", one_line(hint))));
     lines
 }

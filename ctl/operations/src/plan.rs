@@ -79,6 +79,8 @@ fn row(service: &str, task: &PlannedTask) -> Value {
     };
     let from = named(&task.from_hostname, &task.from_node_id);
     let to = named(&task.hostname, &task.node_id);
+
+    // A task of a global service has no slot, and is named after its node.
     let place = match task.slot {
         0 => {
             if to.is_empty() {
@@ -89,6 +91,7 @@ fn row(service: &str, task: &PlannedTask) -> Value {
         }
         slot => slot.to_string(),
     };
+
     let starts = matches!(task.action(), PlannedAction::Create | PlannedAction::Replace);
     json!({
         "Action": match task.action() {

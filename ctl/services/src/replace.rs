@@ -65,11 +65,13 @@ impl Replace {
         if !data.is_empty() && data == old.payload.data {
             return session.output.line("No changes.");
         }
+
         let services = users(&session, &old).await?;
         if services.iter().flat_map(|service| &service.spec).any(|spec| has_users(spec, &old)) {
             htpasswd::users(&data)
                 .map_err(|why| Failure::Invalid(format!("a route uses this secret: {why}")))?;
         }
+
         let all = payloads::list(&connection, old.payload.kind, Selection::default()).await?;
         let name = next_name(&old.payload.name, all.iter().map(|stored| &*stored.payload.name));
         let mut new = Payload { name, data, ..old.payload.clone() };
@@ -78,9 +80,12 @@ impl Replace {
             session.output.line(format!("Would create {} {}", S::NOUN, new.name))?;
             return preview(&mut session, &services).await;
         }
+
         let created = payloads::create(&connection, &new).await;
         let id = created.map_err(Failure::call(format!("create {} {}", S::NOUN, new.name)))?;
         session.output.line(&new.name)?;
+
+        // Point each service to the new object, and only then wait for them.
         let (mut updated, mut failures) = (Vec::new(), Vec::new());
         for service in &services {
             let edit = async |_: &Service, spec: &mut ServiceSpec| {
@@ -95,6 +100,7 @@ impl Replace {
         if !failures.is_empty() {
             eprintln!("Warning: some services keep the old {}; repeat the command", S::NOUN);
         }
+
         for service in &updated {
             failures.extend(self.wait.wait(&connection, service, Operation::Update).await.err());
         }

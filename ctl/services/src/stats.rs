@@ -74,18 +74,20 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Prints the usage; on a terminal again and again.
+    /// Prints the usage. On a terminal, it is refreshed continuously.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let options = ListOptions { format: self.format.clone(), quiet: false };
         if self.history {
             return self.print_history(session, &options).await;
         }
+
         let by =
             self.by.unwrap_or(if self.services.is_empty() { Group::Service } else { Group::Task });
         let names_tasks = self.services.iter().any(|given| given.contains('.'));
         if names_tasks && by != Group::Task {
             return Err(Failure::Usage("--by adds up whole services; name no single task".into()));
         }
+
         let (group, second) = match by {
             Group::Task => (UsageGroup::Task, column("Node", "NODE")),
             Group::Service => (UsageGroup::Service, column("Tasks", "TASKS")),
@@ -104,6 +106,7 @@ impl Stats {
                 .chain(rate_columns()),
         );
         columns.extend((by == Group::Node).then_some(column("DiskFree", "DISK FREE")));
+
         let request = GetUsageRequest {
             group: group.into(),
             service_ids: self.services.iter().map(|given| service_of(given).to_owned()).collect(),
@@ -111,6 +114,7 @@ impl Stats {
             node: self.node.unwrap_or_default(),
         };
         let is_live = !self.no_stream && Stream::Out.is_terminal() && self.format == Format::Table;
+
         loop {
             let usage = session
                 .connection
@@ -123,6 +127,7 @@ impl Stats {
                 usage.rows.retain(|row| ids.contains(&row.id));
             }
             usage.rows.sort_by_cached_key(|row| natural(&row.name));
+
             if is_live {
                 session.output.raw(CLEAR)?;
             }

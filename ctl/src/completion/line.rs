@@ -26,6 +26,7 @@ impl Line {
         let mut is_word = false;
         let mut quote = None;
         let mut chars = text.chars().peekable();
+
         while let Some(c) = chars.next() {
             match (quote, c) {
                 (Some(open), _) if c == open => {
@@ -60,6 +61,7 @@ impl Line {
                 }
             }
         }
+
         words.push(word);
         Line { words, kept, quote }
     }

@@ -144,7 +144,7 @@ impl Dashboard {
             }
             dashboard.clone().answer(request)
         };
-        // It has nothing to save, so it runs until a signal ends it.
+        // The dashboard has nothing to save, so it runs until a signal ends it.
         let forever = CancellationToken::new();
         match acceptor {
             None => serve_with(answer, listener, forever).await,

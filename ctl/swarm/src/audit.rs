@@ -78,9 +78,11 @@ impl Audit {
             .await
             .map_err(Failure::call("read the audit log"))?
             .into_inner();
+
         let is_table = self.format == Format::Table;
         let rows: Vec<Value> = found.records.iter().map(|record| row(record, is_table)).collect();
         session.output.list(COLUMNS, &rows, &ListOptions { format: self.format, quiet: false })?;
+
         found.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
         if !found.is_enabled {
             eprintln!(

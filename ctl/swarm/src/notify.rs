@@ -109,6 +109,7 @@ impl Add {
         if url == "-" {
             url = input::url("URL: ")?.to_string();
         }
+
         let format = match kind {
             None => NotificationFormat::Unspecified,
             Some(Kind::Json) => NotificationFormat::Json,
@@ -132,6 +133,8 @@ impl Add {
         if no_test {
             return session.output.line(name);
         }
+
+        // A receiver whose test message fails is removed again.
         match test(session, &name).await {
             Ok(line) => session.output.line(line),
             Err(failure) => {

@@ -105,6 +105,7 @@ fn print_status(output: &mut Output, status: &GetRaftStatusResponse) -> Result<(
     let timing = if status.swarmkit_compatible { "SwarmKit's" } else { "fast" };
     let learners = status.members.iter().filter(|member| member.learner).count();
     let quorum = (status.members.len() - learners) / 2 + 1;
+
     let lines = [
         ("Raft ID", format!("{:x}", status.raft_id)),
         ("Role", status.role.clone()),
@@ -138,6 +139,7 @@ fn print_status(output: &mut Output, status: &GetRaftStatusResponse) -> Result<(
     for (name, value) in lines {
         output.line(format!("{:<16}{value}", format!("{name}:")))?;
     }
+
     output.line("")?;
     let rows: Vec<Value> = status.members.iter().map(|m| row(m, status)).collect();
     output.table(COLUMNS, &rows)
@@ -207,6 +209,7 @@ fn whole(status: &GetRaftStatusResponse) -> Value {
             "LastError": member.last_error,
         })
     };
+
     json!({
         "RaftID": format!("{:x}", status.raft_id),
         "LeaderRaftID": format!("{:x}", status.leader_raft_id),

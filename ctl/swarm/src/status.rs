@@ -191,7 +191,7 @@ fn what_to_do(status: &GetStatusResponse) -> Option<String> {
     Some(parts.collect::<Vec<_>>().join(" "))
 }
 
-/// Who has the port on which Docker Engines find each other.
+/// Describes which program holds the gossip port, on which Docker Engines find each other.
 fn gossip_port(status: &GetStatusResponse) -> String {
     match status.gossip_port() {
         GossipPort::Unspecified => String::new(),
@@ -209,7 +209,7 @@ fn expiry(status: &GetStatusResponse) -> Option<String> {
     (status.certificate_not_after != 0).then(|| timestamp(status.certificate_not_after))
 }
 
-/// All of it as JSON.
+/// Converts the whole status to JSON.
 pub(crate) fn whole(status: &GetStatusResponse) -> Value {
     let managers: Vec<Value> =
         status.managers.iter().map(|m| json!({ "NodeID": m.node_id, "Addr": m.addr })).collect();

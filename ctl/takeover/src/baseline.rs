@@ -1,4 +1,4 @@
-//! What ran and what was asked for before the first change, and what of it is as it was.
+//! Records the containers and specs from before the first change, and compares the swarm with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -195,7 +195,7 @@ fn container(task: &Task, names: &Names) -> Container {
     }
 }
 
-/// What happened to a container since the baseline.
+/// The state of a container compared with the baseline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerOutcome {
     /// The container is still running.
@@ -341,13 +341,14 @@ mod tests {
     }
 
     #[test]
-    fn what_became_of_a_container_is_told_from_its_task() {
+    fn the_outcome_of_a_container_is_derived_from_its_task() {
         let before = state_of(vec![task(TaskState::Running, "c1", 10, 5)]).baseline();
         let line = |text: &str| format!("container c1 of web.1 on n1 {text}");
         let different =
             |text: &str| Comparison { different: vec![line(text)], ..Comparison::default() };
         let ended =
             Comparison { ended: vec![line("ended with exit code 7")], ..Comparison::default() };
+
         let table = [
             (
                 Some(task(TaskState::Running, "c1", 10, 5)),
@@ -380,6 +381,7 @@ mod tests {
                 ),
             ),
         ];
+
         for (now, expected) in table {
             let found = compare(&before, &state_of(now.clone().into_iter().collect()));
             assert_eq!(found, expected, "{now:?}");

@@ -7,7 +7,7 @@ use crate::{
     plan::{Direction, Step, WaitCondition},
 };
 
-/// What a step does, as an order: "make m1 the leader".
+/// Describes a step in the imperative, such as "make m1 the leader".
 pub fn action(step: &Step, view: &SwarmView) -> String {
     let name = |id: &str| name(id, view);
     match step {
@@ -64,7 +64,7 @@ pub fn caution(step: &Step, view: &SwarmView, direction: Direction) -> Option<&'
     }
 }
 
-/// What a number of managers means for the quorum.
+/// Describes the fault tolerance of a swarm with this number of managers.
 pub fn quorum(managers: usize) -> String {
     let spare = managers.saturating_sub(1) / 2;
     match managers {

@@ -1,4 +1,4 @@
-//! What the checks look at: the swarm at one moment, as plain values.
+//! The input of the checks: the swarm at one moment, as plain values.
 
 use std::time::SystemTime;
 
@@ -16,7 +16,7 @@ use skep_proto::{
 };
 use tonic::Code;
 
-/// What the engine version of a Skep node begins with.
+/// The prefix of the engine version that a Skep node reports.
 const SKEP_VERSION: &str = "skep-";
 
 /// The swarm at one moment.

@@ -1,4 +1,4 @@
-//! What stops working when stock managers are back.
+//! Lists the features that stop working when stock managers are back.
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::shortened;
@@ -35,7 +35,7 @@ pub fn lost_pins(volumes: &[LocalVolume]) -> Option<String> {
     (!places.is_empty()).then(|| format!("with stock managers tasks do not follow these volumes; first give their services a constraint on the node: {}", shortened(&places)))
 }
 
-/// A sentence for each feature of Skep that some services use.
+/// Returns a sentence for each feature of Skep that some services use.
 pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let sentence = |loss: &str, uses: &dyn Fn(&Service) -> bool| {
         let mut names: Vec<&str> =
@@ -44,10 +44,12 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
         (!names.is_empty())
             .then(|| format!("with stock managers these services {loss}: {}", shortened(&names)))
     };
+
     let settings = SETTINGS.iter().filter(|setting| !setting.without_skep.is_empty());
     let of_settings = settings.map(|setting| {
         sentence(setting.without_skep, &|service| setting.is_used_by(cluster, service))
     });
+
     let cleanup = label(cluster, image_cleanup::LABEL).and_then(|text| text.parse().ok());
     let others = [
         matches!(cleanup, Some(ImageCleanup::From(_)))
@@ -71,6 +73,7 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
             service.previous_spec.is_some()
         }),
     ];
+
     of_settings.chain(others).flatten().collect()
 }
 

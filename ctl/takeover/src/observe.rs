@@ -149,12 +149,14 @@ pub async fn observe(connection: &Connection) -> Result<SwarmView, Failure> {
             return Err(Failure::Invalid(why));
         }
     }
+
     let raft = connection.raft().get_raft_status(connection.request(GetRaftStatusRequest {})).await;
     let raft = raft.map_err(Failure::call("read the raft status"))?.into_inner();
     let request = connection.request(ListNodesRequest::default());
     let nodes = connection.control().list_nodes(request).await;
     let nodes = nodes.map_err(Failure::call("list nodes"))?.into_inner().nodes;
     view.fast_timing = has_fast_timing(&cluster(connection).await?);
+
     let caught_up = caught_up(&raft);
     view.nodes = nodes.iter().map(|node| described(node, &caught_up)).collect();
     view.nodes.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));

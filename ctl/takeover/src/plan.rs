@@ -1,6 +1,6 @@
-//! What comes next, decided from the swarm at one moment. Pure: no clock, no calls. So a run can be
-//! interrupted anywhere and begun again: it never depends on what an earlier one has done, only on
-//! what there is.
+//! Decides the next step from the state of the swarm at one moment, without a clock or calls. A run
+//! can therefore be interrupted anywhere and started again: it depends only on the current state,
+//! and never on the steps of an earlier run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ pub enum Direction {
     Undo,
 }
 
-/// What is to be reached, and what was done that the swarm itself does not show.
+/// The target of a takeover or an undo, and the progress that the swarm itself does not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goal {
     pub direction: Direction,
@@ -284,12 +284,13 @@ pub fn forecast(mut view: SwarmView, mut goal: Goal) -> Vec<Step> {
 
 const FOLLOWER: Member = Member { leader: false, reachable: true, caught_up: Some(true) };
 
-/// Makes the view and the goal what they are after a step.
+/// Applies the expected effect of a step to the view and the goal.
 fn predict(step: &Step, view: &mut SwarmView, goal: &mut Goal) {
     let own = view.own.clone();
     let mut change = |id: &str, change: &dyn Fn(&mut Node)| {
         view.nodes.iter_mut().filter(|node| node.id == id).for_each(change);
     };
+
     match step {
         Step::Lead(id) => {
             for node in &mut view.nodes {

@@ -96,10 +96,12 @@ impl Status {
             Local::Manager => plan_lines(view.clone(), record.goal.clone()),
             Local::Outside | Local::Worker => Vec::new(),
         };
+
         let output = &mut session.output;
         if self.options.format != Format::Table {
             return output.inspect(&[whole(&file, &record, running, &view, &next)], &self.options);
         }
+
         let direction = match record.goal.direction {
             Direction::Takeover => "to Skep managers",
             Direction::Undo => "to stock managers",
@@ -125,6 +127,7 @@ impl Status {
         for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
             output.line(format!("{:<11}{value}", format!("{name}:")))?;
         }
+
         for node in view.nodes.iter().filter(|node| node.manages()) {
             output.line(format!("  {}", manager(node)))?;
         }
@@ -171,6 +174,7 @@ fn whole(
             "Reachable": node.is_reachable_member(),
         })
     };
+
     let managers = view.nodes.iter().filter(|node| node.manages()).map(manager);
     json!({
         "ClusterID": record.cluster,

@@ -32,7 +32,7 @@ use crate::inventory::Inventory;
 /// A reason not to give the swarm to a stock leader.
 #[derive(Debug)]
 pub struct Obstacle {
-    /// What would happen, and what to do.
+    /// Describes the harm that the undo would do, and how to prevent it.
     pub text: String,
     /// The command for that.
     pub command: String,
@@ -93,6 +93,7 @@ fn of_job(
     if !would_start(job, tasks, &nodes) {
         return None;
     }
+
     let name = job.name();
     let obstacle =
         |text: String| Obstacle { text, command: command(["skep", "service", "rm", name]) };
@@ -102,6 +103,7 @@ fn of_job(
             mount.source
         )));
     }
+
     let risk = if ServiceSettings::of(spec).stop_volume_users.is_set() {
         "while other tasks use its volumes".to_owned()
     } else {

@@ -76,6 +76,7 @@ fn dry_runs_say_what_would_happen_and_change_nothing() {
         $create --name proxy --network shared --constraint node.role==manager image
         $create --name idle --sticky image; skep service scale --quiet idle=0";
     assert!(daemon.run(setup).status.success());
+
     let state = "skep service inspect db proxy idle; skep node inspect self; skep network ls";
     let before = text(&daemon.run(state));
     for [command, expected] in [
@@ -101,6 +102,7 @@ fn dry_runs_say_what_would_happen_and_change_nothing() {
         let printed = text(&daemon.run(&format!("skep {command} --dry-run")));
         assert!(printed.starts_with(expected), "{command}: {printed}");
     }
+
     assert_eq!(text(&daemon.run(state)), before);
     assert!(text(&daemon.run("skep service release idle")).contains("released from"));
 }

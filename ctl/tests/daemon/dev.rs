@@ -1,4 +1,4 @@
-//! What `skepd dev` prints.
+//! Tests the output of `skepd dev`.
 
 use std::{
     io::{BufRead as _, BufReader},

@@ -16,7 +16,7 @@ use skep_testkit::{
 
 /// The only account, as `USER:PASSWORD`.
 pub const ACCOUNT: &str = "ann:secret";
-/// The same account with its bcrypt hash.
+/// The `htpasswd` line of `ACCOUNT`, with its bcrypt hash.
 const HTPASSWD: &str = "ann:$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW\n";
 const CONFIG: &str = "version: 0.1
 storage: { filesystem: { rootdirectory: data } }
@@ -115,7 +115,7 @@ impl DockerRegistry {
 
     /// Stops the registry, so that it refuses connections.
     pub fn stop(&mut self) {
-        // It may have been stopped already.
+        // The registry may have been stopped already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

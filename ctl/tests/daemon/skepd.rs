@@ -72,8 +72,8 @@ impl Daemon {
             .stderr(std::fs::File::create(folder.path().join("log")).unwrap())
             .spawn()
             .unwrap();
-        // It prints the next steps when everything is up. Keep reading, or its later output would
-        // fail.
+        // The daemon prints the next steps when everything is up. Keep reading, or its later output
+        // would fail.
         let said = BufReader::new(process.stdout.take().unwrap());
         let said = said.lines().map_while(Result::ok);
         let said: Vec<String> = said.take_while(|line| !line.starts_with("Ctrl-C")).collect();
@@ -138,7 +138,7 @@ impl Daemon {
 
     /// Sends SIGKILL, and waits until the process has ended.
     pub fn kill(&mut self) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -33,7 +33,7 @@ struct Row {
 /// How the test sees that the command waits.
 enum Waiting {
     Prints(&'static str),
-    /// It prints nothing, but connects to the socket while the daemon is down.
+    /// The command prints nothing, but connects to the socket while the daemon is down.
     Dials,
 }
 
@@ -331,9 +331,9 @@ const WITHOUT_ROW: &[&str] = &[
     "certificate renew",
     "volume cancel",
     "volume detach",
-    // It ends at once. `transcripts/repository.rs` has it.
+    // This command ends at once. `transcripts/repository.rs` tests it.
     "backup cancel",
-    // It needs an engine, and has the loop of `backup run`.
+    // This command needs an engine, and uses the same wait loop as `backup run`.
     "backup drill",
     // These need a registry, or systemd. `cargo vm-test` restarts `skepd` under `node reboot`.
     "image update",
@@ -365,6 +365,8 @@ async fn restart_under(row: &Row) {
         swarm.run(script).await;
     }
     let manager = if row.runs_on_worker { Some(swarm.switch_to_worker().await) } else { None };
+
+    // Keep the operation from finishing, and kill the daemon while the command waits.
     swarm.disconnect_workers();
     swarm.hold_restic();
     let command = match row.waiting {
@@ -380,6 +382,7 @@ async fn restart_under(row: &Row) {
             swarm.spawn_until_it_dials(row.command).await
         }
     };
+
     swarm.release_restic();
     swarm.daemon.restart().await.unwrap();
     swarm.reconnect_workers().await;
@@ -387,6 +390,7 @@ async fn restart_under(row: &Row) {
         let socket = manager.control();
         swarm.run(&format!("skep --socket '{}' node promote second", socket.display())).await;
     }
+
     command.ended_with(0).await;
     let found = swarm.run(row.check).await;
     assert_eq!(Vec::from_iter(found.split_whitespace()).join(" "), row.expected, "{}", row.name);

@@ -1,4 +1,4 @@
-//! What Docker's API answers about an object is what the engine answers, to the letter: scripts and
+//! Tests that Skep's Docker API describes an object exactly as the engine does, because scripts and
 //! templates see the raw text.
 
 use serde::Serialize;

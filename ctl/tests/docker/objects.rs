@@ -276,6 +276,7 @@ fn full_service(image: &str, network: &str, secret: &str, config: &str) -> Servi
         gid: "2".into(),
         mode: 0o440,
     };
+
     let container = ContainerSpec {
         image: image.into(),
         labels: annotations("").unwrap().labels,
@@ -338,6 +339,7 @@ fn full_service(image: &str, network: &str, secret: &str, config: &str) -> Servi
         ulimits: vec![container_spec::Ulimit { name: "nofile".into(), soft: 10, hard: 20 }],
         ..Default::default()
     };
+
     let spread = SpreadOver { spread_descriptor: "node.labels.disk".into() };
     let task = TaskSpec {
         runtime: Some(Runtime::Container(container)),
@@ -376,6 +378,7 @@ fn full_service(image: &str, network: &str, secret: &str, config: &str) -> Servi
         force_update: 1,
         ..Default::default()
     };
+
     let update = |order: UpdateOrder, action: FailureAction| UpdateConfig {
         parallelism: 2,
         delay: seconds(1),
@@ -391,6 +394,7 @@ fn full_service(image: &str, network: &str, secret: &str, config: &str) -> Servi
         published_port: 8080,
         publish_mode: PublishMode::Ingress.into(),
     };
+
     ServiceSpec {
         annotations: annotations("full"),
         task: Some(task.into()),
@@ -410,6 +414,7 @@ fn mounts() -> Vec<Mount> {
         readonly: true,
         ..Default::default()
     };
+
     vec![
         Mount {
             bind_options: Some(mount::BindOptions {

@@ -1,5 +1,5 @@
-//! What clients send becomes the message that the engine makes of it, and is refused with the
-//! engine's words.
+//! Tests that a client's request is converted to the same message as by the engine, or is refused
+//! with the engine's error text.
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, body::Bytes, client::conn::http1};
@@ -116,7 +116,8 @@ fn is_equivalent(own: &Result<ServiceSpec, String>, theirs: &Result<ServiceSpec,
     }
 }
 
-/// What becomes another message, or is refused with other words.
+/// Returns the requests that Skep converts to another message than the engine, or refuses with
+/// another text.
 pub async fn differences(engine: &DockerHost, control: &ControlClient<Channel>) -> Vec<String> {
     let mut different = Vec::new();
     for (number, (template, more)) in TAKEN.iter().chain(REFUSED).enumerate() {
@@ -135,6 +136,7 @@ pub async fn differences(engine: &DockerHost, control: &ControlClient<Channel>) 
             different.push(format!("{body}\n- {theirs:?}\n+ {own:?}"));
         }
     }
+
     for (number, network) in NETWORKS.iter().enumerate() {
         let body = format!(r#"{{"Name": "taken{number}", {network}}}"#);
         let own: NetworkSpec = read::<shapes::NetworkCreate>(body.as_bytes()).unwrap().into();
@@ -147,5 +149,6 @@ pub async fn differences(engine: &DockerHost, control: &ControlClient<Channel>) 
             different.push(format!("{body}\n- {theirs:?}\n+ {own:?}"));
         }
     }
+
     different
 }

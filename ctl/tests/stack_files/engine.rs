@@ -129,7 +129,7 @@ fn start_skepd() -> (PathBuf, Swarm) {
     (socket, Swarm::Skepd { _daemon: Box::new(skepd), _runtime: runtime })
 }
 
-/// What was asked for, without what a swarm decided.
+/// Reduces a network to its requested settings, without those that a swarm has allocated.
 pub fn comparable_network(network: Value) -> Value {
     let mut options = network["Options"].clone();
     if let Some(options) = options.as_object_mut() {

@@ -34,7 +34,7 @@ const CLIENTS: usize = 4;
 /// Variables that the files name.
 const VARIABLES: [(&str, &str); 3] =
     [("HOME", "/home/operator"), ("DB_PASSWORD", "secret"), ("SITE_VERSION", "7")];
-/// What the files expect to exist.
+/// The external networks that the files expect to exist.
 const EXTERNAL_NETWORKS: [&str; 1] = ["proxy"];
 const EXTERNAL_SECRETS: [&str; 1] = ["django_key"];
 /// Files that are merged with another one.
@@ -67,6 +67,7 @@ fn stacks_are_those_of_docker() {
     if skipped(missing_client()) {
         return;
     }
+
     let is_stock = std::env::var_os("SKEP_TEST_STOCK_ENGINE").is_some();
     let engine = Engine::start(is_stock);
     for name in EXTERNAL_NETWORKS {
@@ -76,6 +77,8 @@ fn stacks_are_those_of_docker() {
         let file = folder().join("data/password.txt");
         engine.docker(&["secret", "create", name, file.to_str().unwrap()]);
     }
+
+    // Deploy the stacks with Docker, and read back the objects.
     let stacks = stacks();
     assert!(stacks.len() >= 60, "{} files", stacks.len());
     deploy(&engine, &stacks);
@@ -93,6 +96,8 @@ fn stacks_are_those_of_docker() {
             }
         }
     }
+
+    // Build the same objects with Skep.
     for (stack, files) in &stacks {
         let source = Source {
             files: files.clone(),
@@ -102,6 +107,7 @@ fn stacks_are_those_of_docker() {
         let objects = load(&source).and_then(|project| project.objects(stack));
         add(&mut ours, &objects.unwrap_or_else(|error| panic!("{error}")));
     }
+
     if is_stock {
         (theirs, ours) = (theirs.without(&NEWER), ours.without(&NEWER));
     }

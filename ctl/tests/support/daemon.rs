@@ -118,6 +118,7 @@ fn answer(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
     if let Some(answer) = world.lock().unwrap().next_answer(&method) {
         return ready(answer.map_or_else(Status::into_http, |reply| encoded(&reply))).boxed();
     }
+
     macro_rules! methods {
         ($($name:literal => $handler:path),* $(,)?) => {
             match method.as_str() {

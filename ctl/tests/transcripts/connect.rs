@@ -104,8 +104,10 @@ fn ports_and_ranges_can_be_published_in_both_modes() {
         ports(&daemon),
         ["8080->80 ingress", "8081->81 ingress", "0->443 ingress", "53->53 host"]
     );
+
     update(&daemon, &["--publish-rm", "80-81", "--publish-add", "mode=host,target=9000"]);
     assert_eq!(ports(&daemon), ["0->443 ingress", "53->53 host", "0->9000 host"]);
+
     let said = daemon.skep(&[
         "service",
         "update",
@@ -116,6 +118,7 @@ fn ports_and_ranges_can_be_published_in_both_modes() {
     ]);
     assert!(said.contains("Warning: a value of --publish-rm matches nothing"), "{said}");
     assert_eq!(ports(&daemon).len(), 3);
+
     update(&daemon, &["--publish-rm", "9000", "--publish-rm", "53/udp"]);
     assert_eq!(ports(&daemon), ["0->443 ingress"]);
 }
@@ -185,6 +188,7 @@ fn pretty_shows_networks_addresses_and_ports() {
         }
         .into(),
     );
+
     let shown = daemon.skep(&["service", "inspect", "--pretty", "web"]);
     let (_, tail) = shown.split_once("Networks:").unwrap();
     assert_eq!(

@@ -24,6 +24,7 @@ fn placement() -> PlacementExplanation {
         hostname: format!("worker-{n}"),
         detail: detail.into(),
     };
+
     PlacementExplanation {
         nodes_total: 3,
         nodes_suitable: 0,

@@ -181,11 +181,12 @@ fn different(daemon: &FakeDaemon, kind: &str, name: &str, fields: Value) -> Vec<
     wrong.map(|(path, expected)| format!("{path}: {}, not {expected}", value(path))).collect()
 }
 
-/// Many can be set by clients of Docker's API only.
+/// Many of these fields can be set only by clients of Docker's API.
 #[test]
-fn all_that_is_stored_of_a_service_shows_where_docker_has_it() {
+fn inspect_shows_every_stored_field_at_dockers_path() {
     let daemon = daemon();
     daemon.skep(&["service", "create", "-d", "--name", "web", "nginx"]);
+
     let tmpfs = mount::TmpfsOptions { options: r#"[["noexec"]]"#.into(), ..Default::default() };
     let bind = mount::BindOptions { createmountpoint: true, ..Default::default() };
     let container = ContainerSpec {
@@ -216,6 +217,7 @@ fn all_that_is_stored_of_a_service_shows_where_docker_has_it() {
         ..Default::default()
     };
     daemon.world().services[0].spec.as_mut().unwrap().task = Some(task.into());
+
     let fields = json!({
         "/Spec/TaskTemplate/ContainerSpec/Mounts/0/TmpfsOptions/Options": [["noexec"]],
         "/Spec/TaskTemplate/ContainerSpec/Privileges/AppArmor/Mode": "disabled",

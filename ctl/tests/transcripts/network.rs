@@ -41,6 +41,7 @@ fn usage() -> NetworkUsage {
             hostname: hostname.into(),
             ..AddressHolder::default()
         };
+
     NetworkUsage {
         network_id: "network1".into(),
         name: "back".into(),
@@ -98,6 +99,7 @@ fn the_default_driver_is_overlay() {
         "back",
     ];
     assert_eq!(daemon.skep(&create), "network1\n");
+
     let fields = "{{.Driver}} {{.Attachable}} {{.Internal}} {{.EnableIPv6}} {{json .IPAM.Options}} {{json .Options}} \
                   {{json .Labels}}";
     assert_eq!(
@@ -157,6 +159,7 @@ fn unsupported_options_are_refused_with_the_reason() {
             format!("! Error: {expected}\nexit 2\n")
         );
     }
+
     for wrong in ["--subnet=10.9.0.0/33", "--gateway=here", "--aux-address=10.9.0.1"] {
         assert!(daemon.skep(&["network", "create", wrong, "x"]).ends_with("exit 2\n"), "{wrong}");
     }
@@ -176,6 +179,7 @@ network4     host    host      swarm
 network2     old     overlay   swarm
 "
     );
+
     for (filters, expected) in [
         (&["driver=host"][..], "host"),
         (&["driver=host", "driver=overlay"], "back front host old"),
@@ -193,6 +197,7 @@ network2     old     overlay   swarm
             .skep(&[&["network", "ls", "--format", "{{.Name}}"], filters.as_slice()].concat());
         assert_eq!(shown.split_whitespace().collect::<Vec<_>>().join(" "), expected, "{filters:?}");
     }
+
     assert_eq!(
         daemon.skep(&["network", "ls", "-f", "colour=red"]),
         "! Error: --filter colour=red: write KEY=VALUE; the keys are id, name, label, driver, scope, type and dangling\n\
@@ -227,6 +232,7 @@ fn inspect_shows_usage_and_holders() {
         "{\"Subnets\":[{\"Subnet\":\"10.0.1.0/24\",\"IPRange\":\"\",\"Gateway\":\"10.0.1.1\",\"VXLANID\":4097,\
          \"Total\":254,\"Used\":5,\"Free\":249}],\"Services\":1,\"Tasks\":2,\"Nodes\":1,\"Waits\":\"\"}\n"
     );
+
     let subnet = ("10.0.1.0".parse().unwrap(), 24);
     let status = SubnetStatus { subnet, in_use: 7, available: 249 };
     daemon.world().networks[0].extra = Some(network_status::answer([status]));
@@ -234,6 +240,7 @@ fn inspect_shows_usage_and_holders() {
         inspect(&["-f", "{{json .Status}}"]),
         "{\"IPAM\":{\"Subnets\":{\"10.0.1.0/24\":{\"IPsInUse\":7,\"DynamicIPsAvailable\":249}}}}\n"
     );
+
     let holders = inspect(&["--verbose", "-f", "{{json .Usage.Holders}}"]);
     assert!(
         holders.contains(
@@ -242,6 +249,7 @@ fn inspect_shows_usage_and_holders() {
         ),
         "{holders}"
     );
+
     assert_eq!(
         inspect(&["--pretty", "--verbose"]),
         "\
@@ -267,6 +275,7 @@ Holders:
  …              and 1 more
 "
     );
+
     let refused = inspect(&["--pretty", "--format", "json"]);
     assert!(refused.contains("cannot be used with '--format"), "{refused}");
 }
@@ -403,6 +412,7 @@ fn findings_are_printed_one_per_line_with_exit_code_1() {
         findings_total: 5,
         ..NetworkCheckResponse::default()
     }];
+
     let failure =
         "! Error: 5 network conflicts found; see docs/operations/troubleshooting.md\nexit 1\n";
     assert_eq!(
@@ -411,6 +421,7 @@ fn findings_are_printed_one_per_line_with_exit_code_1() {
             "duplicate-address: 10.0.1.3 is held twice in network back (t1, t2)\nodd: something else\n… and 3 more\n{failure}"
         )
     );
+
     assert_eq!(
         daemon.skep(&["network", "check", "--format", "json"]),
         format!(
@@ -418,6 +429,7 @@ fn findings_are_printed_one_per_line_with_exit_code_1() {
              \"ObjectIDs\":[\"t1\",\"t2\"]}}\n{{\"Kind\":\"odd\",\"Text\":\"something else\",\"ObjectIDs\":[]}}\n{failure}"
         )
     );
+
     daemon.world().refuse("Check", Status::unimplemented("skep.v1.Networks"));
     assert_eq!(
         daemon.skep(&["network", "check"]),

@@ -227,6 +227,7 @@ fn ps_lists_the_tasks_of_a_node() {
         ..Task::default()
     };
     daemon.world().tasks.extend([task("t2", 2), task("t1", 1)]);
+
     assert_eq!(
         daemon.skep(&["node", "ps", "w3"]),
         "\

@@ -104,7 +104,7 @@ fn the_swap_of_a_service_can_be_limited() {
     assert_eq!((resources.swap_bytes, resources.memory_swappiness), (Some(2 << 30), Some(60)));
 }
 
-/// It would be a minute to some and a month to others.
+/// Some would read `1M` as a minute, and others as a month.
 #[test]
 fn a_duration_in_m_is_refused_by_every_command() {
     let daemon = FakeDaemon::start(World::active());
@@ -121,7 +121,7 @@ fn a_duration_in_m_is_refused_by_every_command() {
     assert!(taken.is_empty(), "{taken:#?}");
 }
 
-/// What a command does with one more variable in its environment.
+/// Runs a command with one more variable in its environment.
 fn with_variable(daemon: &FakeDaemon, variable: (&str, &str), arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_skep"))
         .env_clear()

@@ -412,6 +412,7 @@ fn ps_shows_current_and_earlier_tasks() {
         ..Task::default()
     };
     daemon.world().tasks.push(failed);
+
     assert_eq!(
         daemon.skep(&["service", "ps", "web"]),
         "\
@@ -421,17 +422,20 @@ averylongidt    \\_ web.1             m1     Shutdown        Failed          tas
 service1-tas   web.2       nginx:1   w2     Running         Running
 "
     );
+
     let fields = ["service", "ps", "web", "--format", "{{.Name}} {{.Image}} {{.Error}}"];
     assert_eq!(
         daemon.skep(&fields),
         format!("web.1 nginx:1@sha256:abc \nweb.1  {err}\nweb.2 nginx:1@sha256:abc \n")
     );
+
     let ids = |filter| daemon.skep(&["service", "ps", "-q", "web", "--filter", filter]);
     assert_eq!(ids("desired-state=shutdown"), "averylongidthatnobodyreads\n");
     assert_eq!(ids("state=failed"), "averylongidthatnobodyreads\n");
     assert_eq!(ids("name=web.2"), "service1-task2\n");
     assert_eq!(ids("node=m1"), "averylongidthatnobodyreads\n");
     assert!(ids("color=red").ends_with("exit 2\n"));
+
     assert_eq!(
         daemon.skep(&["service", "ps", "nothing"]),
         "! Error: no such service: nothing (see 'skep service ls')\nexit 1\n"

@@ -45,8 +45,10 @@ Creating service shop_db
 Creating service shop_web
 "
     );
+
     assert_eq!(deploy(&daemon, &file, &["--dry-run"]), "No changes.\n");
     assert_eq!(deploy(&daemon, &file, &[]), "", "nothing to do");
+
     assert_eq!(daemon.skep(&["stack", "ls"]), "NAME   SERVICES\nshop   2\n");
     assert_eq!(
         daemon.skep(&["stack", "services", "--format", "name,replicas", "shop"]),
@@ -56,6 +58,7 @@ Creating service shop_web
     assert_eq!(daemon.skep(&tasks), "shop_db.1 postgres:17\nshop_web.1 nginx:1.27\n");
     let history = ["stack", "history", "--format", "{{.ID}} {{.Status}} {{.Origin}}", "shop"];
     assert_eq!(daemon.skep(&history), "1 complete file\n");
+
     assert_eq!(
         daemon.skep(&["stack", "rm", "shop"]),
         "\
@@ -84,6 +87,7 @@ fn a_dry_run_prints_each_field_and_changes_nothing() {
         (world.secrets.len(), world.configs.len(), world.services.clone())
     };
     let before = objects(&daemon);
+
     let changed = deploy(&daemon, &file, &["--dry-run"]);
     let names = regex_free(&changed);
     assert_eq!(

@@ -127,6 +127,7 @@ Checks passed. 3 notes, see 'skep takeover check'.
 Phase 'lead' finished. Next step of 'skep takeover run': demote m2 to a worker.
 "
     );
+
     assert_eq!(
         takeover(&daemon, &["status"]),
         "\
@@ -144,6 +145,7 @@ Record:    RECORD
    3. switch the raft group to fast timing, for a failover within 2 seconds
 "
     );
+
     assert_eq!(
         takeover(&daemon, &["run", "--yes"]),
         "\
@@ -162,6 +164,7 @@ Done: all managers are Skep managers. To revert at any time, run 'skep takeover 
     );
     let annotations = daemon.world().cluster.spec.clone().unwrap().annotations.unwrap();
     assert_eq!(annotations.labels["skep.raft.timing"], "fast");
+
     assert_eq!(
         takeover(&daemon, &["undo"]),
         "\
@@ -222,7 +225,7 @@ exit 3
 fn abort_turns_a_running_takeover_around() {
     let daemon = mixed();
     let (run, said) = std::thread::scope(|scope| {
-        // It waits for managers that never join.
+        // The takeover waits for managers that never join.
         let run = scope.spawn(|| takeover(&daemon, &["run", "--yes", "--managers", "3"]));
         while takeover(&daemon, &["status", "--format", "{{.Running}}"]) != "true\n" {}
         let other = takeover(&daemon, &["run", "--yes"]);

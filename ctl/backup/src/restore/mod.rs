@@ -204,10 +204,12 @@ async fn print_next_steps(
             addresses(facts)
         ));
     }
+
     let mut lines = vec![format!("This node, {node_id}, is the only manager.")];
     if facts.locked {
         lines.push(LOCKED.into());
     }
+
     let former: Vec<&str> = facts.managers.iter().map(|manager| manager.node_id.as_str()).collect();
     lines.push(
         "Add the other managers with the command that 'skep swarm join-token manager' prints."
@@ -224,5 +226,6 @@ async fn print_next_steps(
     if has_others {
         lines.push("If all old machines are gone, remove all their nodes, as --new-machines would have done, and run 'skep volume restore --all'.".into());
     }
+
     lines.iter().try_for_each(|line| session.output.line(line))
 }

@@ -1,4 +1,4 @@
-//! What follows a restore if all machines of the backup are gone.
+//! The steps after a restore if all machines of the backup are gone.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Labels of nodes with this prefix are Skep's own records, such as that of a drain.
 const OWN_LABELS: &str = "skep.";
 
-/// What the backup says about its machines.
+/// The nodes and volume pins of the machines in a backup.
 pub struct OldMachines {
     /// Those of daemons and those of engines.
     nodes: Vec<Node>,

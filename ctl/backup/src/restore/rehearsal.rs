@@ -1,4 +1,4 @@
-//! What a rebuild would find for each volume and host path of a saved state.
+//! Reports which backup a rebuild would find for each volume and host path of a saved state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ const COLUMNS: &[Column] = &[
 /// The data by its name and slot.
 pub type Data = BTreeMap<(String, u64), Found>;
 
-/// What a rebuild would have of one volume or host path.
+/// The data that a rebuild would find for one volume or host path.
 pub enum Found {
     Backup(Box<Backup>, Drilled),
     /// The labels say that it needs no backup in the repository.
@@ -45,7 +45,7 @@ pub enum Found {
     Nothing,
 }
 
-/// What drills had shown of a backup when the state was saved.
+/// The result of the restore drills of a backup, at the time when the state was saved.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Drilled {
     Never,

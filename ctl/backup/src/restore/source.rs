@@ -42,7 +42,7 @@ pub struct Loaded {
     pub content: Vec<u8>,
     /// The repository that it came from.
     pub access: Option<ResticAccess>,
-    /// What that repository has, and which of its backups this is.
+    /// The catalog of the repository that the backup was read from, and the backup's entry in it.
     pub listed: Option<(Catalog, Backup)>,
     /// Its name in messages.
     name: String,

@@ -1,4 +1,4 @@
-//! What can be wrong with a template or a list of fields.
+//! The errors of templates and field lists.
 
 /// An error in a template or a list of fields.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

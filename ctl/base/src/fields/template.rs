@@ -16,7 +16,7 @@ pub struct Template(Vec<Piece>);
 
 impl Eq for Template {}
 
-/// What expressions can name: the object that is filled in, the value that `.` stands for, and
+/// The values that an expression can refer to: the root object, the value that `.` stands for, and
 /// variables.
 #[derive(Clone)]
 struct Scope<'v> {
@@ -147,6 +147,7 @@ fn call(function: Function, values: &[Value]) -> Result<Value, FieldsError> {
     };
     let Some((first, rest)) = values.split_first() else { return failed("missing argument") };
     let text = |change: fn(&str) -> String| Ok(json!(change(&plain(first))));
+
     match function {
         Function::Json => Ok(json!(first.to_string())),
         Function::Len => match first {
@@ -209,8 +210,8 @@ fn holds(value: &Value) -> bool {
     }
 }
 
-/// What a `range` goes through, each with its index or key. Maps go in the order of their keys, as
-/// in Go.
+/// Returns the items over which a `range` iterates, each with its index or key. Maps are ordered by
+/// key, as in Go.
 fn items(value: Value) -> Result<Vec<(Value, Value)>, FieldsError> {
     match value {
         Value::Null => Ok(Vec::new()),
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_those_that_scripts_have() {
+    fn common_go_templates_are_rendered() {
         for (template, expected) in [
             (r#"{{index .Spec.Labels "com.example.team"}}"#, "a"),
             (r#"{{index .Spec.Labels "nothing"}}"#, ""),

@@ -1,5 +1,5 @@
-//! What nodes, services, secrets, configs and networks have in common at the control interface:
-//! get, list with filters, and remove. One trait, so that lookup and removal are implemented once.
+//! The control API's common operations on nodes, services, secrets, configs and networks: get, list
+//! with filters, and remove. They form one trait, so that lookup and removal are implemented once.
 
 mod nodes;
 

@@ -73,6 +73,7 @@ pub fn run(command: Command) -> Result<(), Failure> {
             name
         }
     };
+
     all.write()?;
     output.line(name)
 }

@@ -14,7 +14,8 @@ use crate::{
     errors::{Failure, one_line},
 };
 
-/// What is added to the interval when the provider or the manager finds it too short.
+/// The amount by which the polling interval grows when the provider or the manager asks to slow
+/// down.
 const SLOW_DOWN_STEP: Duration = Duration::from_secs(5);
 
 /// Prints the code, and waits until the person has entered it.

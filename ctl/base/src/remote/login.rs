@@ -98,6 +98,9 @@ impl Login {
         if let Some(host) = SshHost::parse(&self.managers)? {
             return self.with_ssh(host, limit).await;
         }
+
+        // The context gets the given name, or that of a context with these addresses, or the
+        // host's.
         let managers = Managers::parse(&self.managers)?;
         let addresses = managers.all();
         let known =
@@ -112,6 +115,7 @@ impl Login {
             .or_else(|| Some(known.as_ref()?.0.clone()))
             .unwrap_or_else(|| host.to_owned());
         check_name(&name)?;
+
         let credential = match &self.provider {
             None => Credential::parse(&read_token()?, self.ca.clone())?,
             Some(provider) => {
@@ -122,6 +126,7 @@ impl Login {
                 Credential::Token(self.with_browser(&managers, &ca, provider, limit).await?)
             }
         };
+
         let is_new_sign_in = self.provider.is_none() && matches!(credential, Credential::Token(_));
         let SignedIn { connection, token, identity } =
             Remote { managers, credential, context: None }.sign_in(limit).await?;
@@ -133,6 +138,7 @@ impl Login {
                 .await
                 .map_err(Failure::call("sign in"))?;
         }
+
         let (user, ca) = (identity.name.clone(), token.ca().to_string());
         let token = token.expose().to_owned();
         make_current(&name, Context { addresses, managers: identity.managers, user, token, ca })?;
@@ -170,6 +176,8 @@ impl Login {
         if self.device {
             return super::device::sign_in(&connection, provider).await;
         }
+
+        // The provider redirects the browser to this local port.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.callback_port)).await.map_err(
             |error| {
                 Failure::Invalid(format!(
@@ -182,6 +190,7 @@ impl Login {
             provider.to_owned(),
             format!("http://{}/signin", listener.local_addr()?),
         ));
+
         let reply = connection
             .authentication()
             .get_sign_in_url(connection.request(attempt.url_request()))
@@ -194,6 +203,7 @@ impl Login {
         if !self.no_browser {
             browser::open(&url);
         }
+
         let query =
             timeout(BROWSER_TIMEOUT, returned(listener, attempt.clone())).await.ok().flatten();
         let query = query

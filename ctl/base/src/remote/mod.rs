@@ -96,7 +96,8 @@ impl Remote {
         Ok(Remote { managers: Managers::parse(addresses)?, credential, context: None })
     }
 
-    /// The same swarm, with the text of the token's variable as the credential.
+    /// Returns a copy of this remote whose credential is `text`, the value of the token's
+    /// environment variable.
     pub(crate) fn with_token(&self, text: &str) -> Result<Remote, Failure> {
         let credential =
             Credential::parse(text, Some(self.credential.ca())).map_err(invalid_variable)?;

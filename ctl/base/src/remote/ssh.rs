@@ -44,18 +44,20 @@ pub struct SshHost {
 }
 
 impl SshHost {
-    /// `None` for an address of another kind.
+    /// Parses an `ssh://` address. Returns `None` for an address of another kind.
     pub fn parse(address: &str) -> Result<Option<SshHost>, Failure> {
         let url = address.trim();
         let Some((scheme, rest)) = url.split_at_checked(SCHEME.len()) else { return Ok(None) };
         if !scheme.eq_ignore_ascii_case(SCHEME) {
             return Ok(None);
         }
+
         let invalid = |cause: &str| {
             Failure::Usage(one_line(&format!(
                 "{cause}; write the address as ssh://[USER@]HOST[:PORT][/SOCKET]"
             )))
         };
+
         let (authority, socket) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (user, host_and_port) = match authority.rsplit_once('@') {
             Some((user, rest)) => (Some(user), rest),
@@ -64,6 +66,7 @@ impl SshHost {
         if user.is_some_and(|user| user.contains(':')) {
             return Err(invalid("ssh takes no password in an address"));
         }
+
         let (host, port) = match host_and_port.rsplit_once(':') {
             Some((host, port)) if !host_and_port.ends_with(']') => {
                 (host, Some(port.parse().map_err(|_| invalid("the port is not valid"))?))
@@ -74,6 +77,7 @@ impl SshHost {
         if !is_name(host) || user.is_some_and(|user| !is_name(user)) {
             return Err(invalid("the user or the host is not valid"));
         }
+
         Ok(Some(SshHost {
             url: url.to_owned(),
             user: user.map(str::to_owned),

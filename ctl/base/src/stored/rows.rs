@@ -26,7 +26,7 @@ impl Shown for Service {
     fn row(&self) -> Value {
         let spec = self.spec.clone().unwrap_or_default();
         let image = spec.container().map(|container| container.image.clone()).unwrap_or_default();
-        // What the managers chose, once they have, else what was asked for.
+        // Show the ports that the managers have allocated, or until then the requested ones.
         let chosen = self.endpoint.as_ref().map(|e| e.ports.clone()).filter(|p| !p.is_empty());
         let ports = chosen.or(spec.endpoint.map(|e| e.ports)).unwrap_or_default();
         // Where a port is published on the tasks' own nodes, the tasks show it.

@@ -34,9 +34,10 @@ const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum Progress<T> {
     /// The operation has ended.
     Done(T),
-    /// It continues. The line is shown, unless it is empty or the same as the last one.
+    /// The operation continues. The line is shown, unless it is empty or the same as the last one.
     Running(String),
-    /// It continues, and the poll itself waits for the next change, so it is repeated at once.
+    /// The operation continues. The poll itself blocks until the next change, so it is repeated at
+    /// once.
     Streaming,
 }
 
@@ -51,10 +52,10 @@ pub enum Stop {
     Failed(Failure),
 }
 
-/// What a command says when it stops waiting while its operation continues.
+/// The messages that a command prints when it stops waiting while its operation continues.
 #[derive(Debug)]
 pub struct Messages {
-    /// What has not happened: "the rotation did not finish".
+    /// The message for a timeout, such as "the rotation did not finish".
     pub timed_out: String,
     /// How to look at the operation after a timeout.
     pub hint: String,
@@ -170,6 +171,7 @@ impl Wait {
         let mut available_since = began;
         let mut outage: Option<Outage> = None;
         let mut earliest_timeout = began + FIRST_POLL_TIMEOUT;
+
         loop {
             let polled_at = Instant::now();
             let silent_since = outage.as_ref().map_or(polled_at, |outage| outage.since);
@@ -182,6 +184,9 @@ impl Wait {
                 }
             };
             earliest_timeout = began;
+
+            // Choose the delay: polls slow down as the wait grows longer, and transient errors are
+            // retried until `OUTAGE_TIMEOUT`.
             let delay = match polled {
                 Ok(Progress::Done(result)) => return Ok(result),
                 Ok(progress) => {
@@ -209,6 +214,7 @@ impl Wait {
                 }
                 Err(error) => return Err(Stop::Failed(error)),
             };
+
             self.check_timeout()?;
             if !delay.is_zero() {
                 tokio::select! {

@@ -116,7 +116,7 @@ async fn list(backend: &Backend) -> Result<Vec<Of>, Status> {
     Ok(objects)
 }
 
-/// What identifies the row of an object, and its version.
+/// The kind and ID that identify an object's row, and the metadata with its version.
 struct ObjectIdentity<'o> {
     kind: Kind,
     id: &'o str,

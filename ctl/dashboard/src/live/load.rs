@@ -25,7 +25,7 @@ struct Amounts {
     /// By all programs. A node of an older version reports only its tasks.
     used: u64,
     by_tasks: u64,
-    /// Of the nodes that report; 0 for a user who may not see the usage of nodes.
+    /// The capacity of the nodes that report; 0 for a user who may not see the usage of nodes.
     total: u64,
 }
 

@@ -1,6 +1,6 @@
-//! What browsers know of the swarm: `tables` has it, `rows` makes it of objects, `follow`, `poll`
-//! and `timeline` keep it up to date, `history` has the last changes. Any number of browsers cost
-//! the daemon the same as one.
+//! The live state of the swarm that browsers show. `tables` holds it, `rows` builds it from
+//! objects, `follow`, `poll` and `timeline` keep it up to date, and `history` has the last changes.
+//! Any number of browsers cost the daemon the same as one.
 
 mod certificates;
 mod deployment;

@@ -91,7 +91,7 @@ pub async fn ask_leader(live: Live, backend: Backend) {
 
 /// The message to show for a failed call.
 fn reason(status: &Status) -> &str {
-    // What a daemon answers has no source.
+    // Only transport errors have a source. A daemon's answer has none.
     if std::error::Error::source(status).is_some() {
         return "cannot connect to its socket; check that skepd runs";
     }
@@ -167,7 +167,7 @@ fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
         error: &'s str,
     }
     let Some(status) = status else {
-        // What is known of the group may be wrong by now.
+        // The last known Raft status may be out of date.
         live.change(|tables| tables.remove(Kind::Raft, "status"));
         return;
     };
@@ -211,8 +211,10 @@ async fn set_usage(live: &Live, backend: &Backend) -> Result<(), Status> {
         tasks: u64,
         waits: &'u str,
     }
+
     let usage = within(backend.networks().usage(NetworkUsageRequest::default())).await?;
     let shortages = within(backend.networks().shortages(NetworkShortagesRequest {})).await?;
+
     live.change(|tables| {
         let is_there = |id: &str| usage.networks.iter().any(|network| network.network_id == id);
         tables.retain(Kind::Usage, is_there);
@@ -227,6 +229,7 @@ async fn set_usage(live: &Live, backend: &Backend) -> Result<(), Status> {
             };
             tables.set(Kind::Usage, &network.network_id, 0, Phase::default(), &row);
         }
+
         let waiting = shortages.waiting.iter().map(|nodes| &nodes.reason);
         let texts: Vec<&String> = shortages.warnings.iter().chain(waiting).collect();
         tables.set(Kind::Shortage, "all", 0, Phase::default(), &texts);

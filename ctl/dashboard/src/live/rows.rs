@@ -1,4 +1,4 @@
-//! What pages show of each object, in few bytes. Pure.
+//! Builds the compact row that pages show for each object. Does no I/O.
 //!
 //! A row never has a key, a token, the data of a secret or config, or an environment variable.
 

@@ -15,7 +15,7 @@ pub enum Kind {
     /// The raft group; one row.
     Raft,
     Cluster,
-    /// What the leader knows of a node that is a manager.
+    /// The leader's view of a node that is a manager.
     Manager,
     Node,
     Service,

@@ -1,5 +1,5 @@
-//! What happened to the objects of the swarm, beginning an hour before the dashboard started.
-//! Failures of tasks come from `follow`.
+//! The events of the swarm's objects, beginning an hour before the dashboard started. Failures of
+//! tasks come from `follow`.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ const KINDS: [&str; 6] = ["node", "service", "network", "secret", "config", "clu
 pub async fn run(live: Live, backend: Backend) {
     let mut since = Timestamp::from(SystemTime::now() - LOOKBACK);
     loop {
-        // What was seen already comes again, and has the same key.
+        // Events that were already seen arrive again, with the same keys.
         let query =
             Query { kinds: KINDS.map(str::to_owned).into(), since: Some(since), until: None };
         if let Ok(mut events) = EventStream::open(&backend, query).await {

@@ -21,7 +21,7 @@ use super::screen::{FEED_BYTES_MAX, Screen, Size};
 const COMMAND: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 /// Output within this time is sent as one screen.
 const FRAME_INTERVAL: Duration = Duration::from_millis(20);
-/// The same for output that scrolls too fast to be read.
+/// Replaces `FRAME_INTERVAL` while the output scrolls too fast to be read.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(250);
 /// Keeps proxies from closing the stream, and finds a browser that has gone.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);

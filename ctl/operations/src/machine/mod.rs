@@ -128,7 +128,7 @@ impl MachineState {
     }
 }
 
-/// skepd needs a port of its own for the other nodes.
+/// Checks that the listen port of skepd is free. It needs a port of its own for the other nodes.
 fn swarm_port(state: &MachineState) -> Vec<Finding> {
     const ID: Id = Id::SwarmPort;
     let port = state.listen.port();
@@ -144,6 +144,7 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
     if !state.is_taken(port) {
         return Vec::new();
     }
+
     let is_manager = state.engine().is_some_and(|engine| engine.swarm.control_available);
     let holder = if is_manager { "this machine's Docker Engine" } else { "another program" };
     let what = format!("{holder} uses TCP port {port}, the listen port of skepd");
@@ -156,6 +157,7 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
                 .advice(Risk::None, advice),
         ];
     }
+
     let advice = "Set another listen port for skepd, or run it on another machine.";
     let other = SocketAddr::new(state.listen.ip(), OTHER_PORT).to_string();
     vec![
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_is_in_the_way_is_found() {
+    fn each_problem_of_the_machine_is_found() {
         let ports = |ports: &[u16]| Ok(ports.iter().copied().collect());
         let manager = || engine(true, "iptables");
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
@@ -314,6 +316,7 @@ mod tests {
                 &["nftables-firewall Unchecked"],
             ),
         ];
+
         for (state, expected) in table {
             assert_eq!(found(&state), expected, "{state:?}");
         }

@@ -43,7 +43,7 @@ pub async fn summary(connection: &Connection) -> Result<RepositorySummary, Failu
     read_summary(connection, false).await
 }
 
-/// The same with the list of all local data.
+/// Reads the repository's settings and last results, together with the list of all local data.
 pub async fn summary_with_data(connection: &Connection) -> Result<RepositorySummary, Failure> {
     read_summary(connection, true).await
 }

@@ -11,7 +11,7 @@ use skep_proto::{
     skep::{Backup, backup::Kind},
 };
 
-/// What lists show in place of a volume's name for the state of the swarm.
+/// The name that lists show for a backup of the swarm's state, in place of a volume's name.
 pub const SWARM_STATE: &str = "swarm state";
 
 /// Prints a list of backups. The table names their swarms if there are several.

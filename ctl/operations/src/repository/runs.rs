@@ -51,6 +51,7 @@ pub async fn until_ended(
     if wait.is_detached() || runs.is_empty() {
         return Ok(runs);
     }
+
     let what = match runs.as_slice() {
         [only] => one_line(&only.title()),
         _ => "the work with the repository".to_owned(),
@@ -61,6 +62,7 @@ pub async fn until_ended(
         interrupted: format!("interrupted during {what}; {hint}"),
         hint,
     };
+
     let mut followed = Vec::from_iter(runs.into_iter().map(|run| Followed { run, shown_at: None }));
     let poll = async || {
         let listed = list(connection).await?;
@@ -73,6 +75,7 @@ pub async fn until_ended(
         }
         Ok(Progress::Running(lines.join("\n")))
     };
+
     wait.start().until(messages, poll).await?;
     Ok(followed.into_iter().map(|one| one.run).collect())
 }
@@ -106,7 +109,7 @@ impl Followed {
     }
 }
 
-/// What a run works on.
+/// Names the subject of a run, such as its volumes.
 fn subject(run: &BackupRun) -> String {
     match run.kind() {
         Kind::Volumes | Kind::Restore => run.names().join(", "),
@@ -116,7 +119,7 @@ fn subject(run: &BackupRun) -> String {
     }
 }
 
-/// What a run is doing, such as `uploading, 1.1 GiB of 2.0 GiB`.
+/// Describes the progress of a run, such as `uploading, 1.1 GiB of 2.0 GiB`.
 pub fn progress(run: &BackupRun) -> String {
     let phase = run.phase().word();
     let is_transfer = matches!(run.phase(), Phase::Copying | Phase::Uploading | Phase::Downloading)

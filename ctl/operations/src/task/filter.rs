@@ -16,7 +16,7 @@ use skep_proto::{
 
 use super::names::{Names, name};
 
-/// What a listing shows of the tasks that the managers know.
+/// Selects the tasks that a listing shows.
 #[derive(Debug, Default)]
 pub struct TaskFilter {
     /// The filters that the managers apply.
@@ -31,7 +31,8 @@ pub struct TaskFilter {
 }
 
 impl TaskFilter {
-    /// The filter that `--filter` options say, on top of what the command asks for anyway.
+    /// Parses the `--filter` options, and adds them to the filters that the command itself has
+    /// `asked` for.
     pub async fn new(
         connection: &Connection,
         mut asked: Filters,
@@ -63,6 +64,8 @@ impl TaskFilter {
                 }
             }
         }
+
+        // The managers can filter by these IDs only if the command asks for none of its own.
         for (asked, given) in [(&mut asked.node_ids, &nodes), (&mut asked.service_ids, &services)] {
             if asked.is_empty() {
                 asked.clone_from(given);

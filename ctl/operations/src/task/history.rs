@@ -14,7 +14,8 @@ pub struct History<Row>(HashMap<String, Vec<(Position, Row)>>);
 struct Position {
     slot: Slot,
     created: Reverse<(i64, i32)>,
-    /// What still ought to run stands above what was told to end at the same instant.
+    /// Among tasks created at the same instant, one that should still run sorts before one that was
+    /// told to stop.
     desired_state: i32,
     id: String,
 }

@@ -1,4 +1,4 @@
-//! What tasks are called.
+//! Builds the display names of tasks.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Names {
     }
 }
 
-/// What a task is called: `web.1`, or for a task of a global service `web.NODE-ID`.
+/// Returns the name of a task: `web.1`, or `web.NODE-ID` for a task of a global service.
 pub fn name(task: &Task, names: &Names) -> String {
     let service = match task.service_id.as_str() {
         "" => task.id.as_str(),

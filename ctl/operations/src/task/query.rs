@@ -65,7 +65,7 @@ pub async fn resolve(connection: &Connection, given: &str) -> Result<Option<Task
     let request = connection.request(ListTasksRequest { filters: Some(filters) });
     let mut found = match connection.control().list_tasks(request).await {
         Ok(reply) => reply.into_inner().tasks,
-        // What can be no beginning of an id may be a name of something else.
+        // A text that is not a valid ID prefix may still be the name of something else.
         Err(status) if status.code() == Code::InvalidArgument => Vec::new(),
         Err(status) => return Err(Failure::call(format!("look up task {given}"))(status)),
     };

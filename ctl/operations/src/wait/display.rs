@@ -95,7 +95,7 @@ impl Display {
                     last.clone_from(&progress.headline);
                     *at = Some(now);
                 }
-                // Of the seconds that are left only the first count is told.
+                // Print the countdown once, and not again for each second.
                 let verify = verify.filter(|line| {
                     let key = "verify".to_owned();
                     let kind = line.split_whitespace().nth(1).unwrap_or_default().to_owned();

@@ -188,7 +188,7 @@ impl ServiceWatcher {
     }
 }
 
-/// What is watched to follow a service: its own changes, those of its tasks, and those of the
+/// Returns the watch entries for following a service: changes of the service, its tasks, and all
 /// nodes.
 fn entries(id: &str) -> Vec<WatchEntry> {
     let entry = |kind: &str, by: Option<By>| WatchEntry {

@@ -69,7 +69,7 @@ impl LastLines {
             }
             Some(())
         };
-        // What has come until then is still worth showing.
+        // The lines that arrived before a timeout are still worth showing.
         let _ = timeout(TIMEOUT, read).await;
         (!lines.is_empty()).then_some(LastLines { name, lines })
     }

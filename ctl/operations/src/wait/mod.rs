@@ -72,7 +72,7 @@ impl WaitOptions {
         self.detach == Some(true)
     }
 
-    /// What ends the wait if a task lacks its data.
+    /// Returns the check that ends the wait if a task lacks its data.
     pub fn lost_data(&self) -> LostData {
         LostData::new(self.wait.is_none())
     }
@@ -129,6 +129,7 @@ impl WaitOptions {
         let mut stability = Stability::default();
         let mut default_deadline = Deadline::new(Instant::now());
         let mut lost_data = self.lost_data();
+
         let poll = async || {
             let now = Instant::now();
             let next = stability.over_at(now).map_or(now + TICK, |over| over.min(now + TICK));
@@ -139,6 +140,7 @@ impl WaitOptions {
             let Some(progress) = watcher.progress(operation) else {
                 return Ok(Progress::Streaming);
             };
+
             let now = Instant::now();
             match (&progress.convergence, stability.left(&progress.convergence, now)) {
                 (Convergence::Failed(why), _) if watcher.service().is_none() => {
@@ -169,6 +171,8 @@ impl WaitOptions {
                 (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
                 _ => display.show(&progress, None, now),
             }
+
+            // Stop waiting early if a task lacks its data, or if the default deadline has passed.
             let troubles = progress.slots.iter().map(|slot| slot.trouble.as_str());
             if let Some(trouble) = lost_data.check(troubles, now) {
                 return Err(unfinished(trouble.to_owned()));
@@ -181,6 +185,7 @@ impl WaitOptions {
             }
             Ok(Progress::Streaming)
         };
+
         let messages = Messages {
             timed_out: format!("service {name} did not converge"),
             hint: format!("still in progress, see 'skep service ps {name}'"),

@@ -152,6 +152,7 @@ impl Set {
         for name in LOCAL_VARIABLES.into_iter().filter(|name| values.remove(*name).is_some()) {
             eprintln!("Note: {name} is not stored, because it says where the project is");
         }
+
         let alone = self.variables.iter().filter(|text| !text.contains('=')).count();
         if self.generate && alone < self.variables.len() {
             return Err(Failure::Usage("--generate takes names without values".into()));
@@ -159,6 +160,7 @@ impl Set {
             let text = "only one value can be asked for; write NAME=VALUE, or add --generate";
             return Err(Failure::Usage(text.into()));
         }
+
         for text in &self.variables {
             let (name, value) = text
                 .split_once('=')
@@ -173,6 +175,7 @@ impl Set {
             };
             values.insert(name.to_owned(), value);
         }
+
         if values.is_empty() {
             return Err(Failure::Invalid("the file has no variables to store".into()));
         }

@@ -46,13 +46,13 @@ pub enum PullPolicy {
 }
 
 pub struct Images {
-    /// It overrules the policies in the file.
+    /// The pull policy from the command line, which overrules those in the file.
     pub pull: Option<Pull>,
     pub requester: Requester,
     /// Not in an edit, where a new digest would restart services unasked.
     pub renews_latest: bool,
     pub of_services: Vec<Image>,
-    /// What each name means in this deployment.
+    /// The result of looking up each image name for this deployment.
     pub lookups: BTreeMap<String, Lookup>,
     /// The volumes of images that run without a digest, by the name of the service. Naming them
     /// would restart it.
@@ -94,6 +94,7 @@ impl Images {
         stack: &str,
         context: &mut Context,
     ) -> Result<(), Failure> {
+        // Choose the images whose configs must be read.
         let mut changed = BTreeMap::new();
         let mut unpinned = BTreeMap::new();
         for Image { service, name, pull } in &self.of_services {
@@ -116,11 +117,13 @@ impl Images {
                 changed.insert(service, pinned.image);
             }
         }
+
         let asked = changed.values().chain(unpinned.values());
         let found = look_up_configs(asked.map(String::as_str).collect(), &self.requester).await;
         let config = |(service, image): (&String, String)| {
             Some((service.clone(), found.get(&image)?.as_ref().ok()?))
         };
+
         let unpinned = unpinned.into_iter().filter_map(config);
         self.unnamed =
             unpinned.map(|(service, config)| (service, config.volumes.clone())).collect();
@@ -129,6 +132,7 @@ impl Images {
             context.image_checks.insert(service.clone(), has_check);
             context.image_volumes.insert(service, config.volumes.clone());
         }
+
         context.image_volumes.extend(self.volumes_in_swarm(connection).await?);
         self.read_volumes_on_nodes(connection, stack, context).await
     }
@@ -275,7 +279,8 @@ impl Images {
         }
     }
 
-    /// What a name means: by its lookup, or else by the service or another that runs it.
+    /// Resolves an image name to a digest: by its lookup, or else from this or another service that
+    /// runs the image.
     fn pinned(&self, service: &str, name: &str, context: &Context) -> Option<Pinned> {
         if !has_registry(name) {
             return None;
@@ -293,7 +298,8 @@ impl Images {
     }
 }
 
-/// What a name means for a service that runs, or meant before the service was removed.
+/// Returns the image that a name resolved to for a running service, or before that service was
+/// removed.
 pub fn previous(service: &str, name: &str, context: &Context) -> Option<Pinned> {
     let Some(spec) = context.running.get(service) else {
         let image =

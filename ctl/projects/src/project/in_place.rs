@@ -14,7 +14,8 @@ use skep_proto::{skep::project_record::Folder, swarmkit::list_tasks_request::Fil
 use super::stored_project::StoredProject;
 use crate::stack::list::{of_stack, services};
 
-/// `option` is the value of `--in-place`. Without it, the project keeps its last choice.
+/// Returns the folder in which the project runs in place, if it does. `option` is the value of
+/// `--in-place`. Without it, the project keeps its last choice.
 pub async fn choose(
     connection: &Connection,
     project: &ComposeProject,
@@ -25,6 +26,7 @@ pub async fn choose(
     if remembered.is_none() && option != Some(true) {
         return Ok(None);
     }
+
     let mut here = this_folder(project)?;
     if let Some(remembered) = remembered {
         let stack = project.name();
@@ -44,6 +46,8 @@ pub async fn choose(
             return Ok(Some(remembered));
         }
     }
+
+    // The project starts to run in place here, so this machine must be a node.
     if !stored_project.leader_changes_files() {
         let why =
             "--in-place does not work while the swarm has a stock manager; finish the takeover";

@@ -67,7 +67,8 @@ impl Merges {
                     .and_then(|found| without_conflict(&merge, found)),
                 MergeBase::Unknown => match dry_run(connection, &merge).await {
                     Ok(found) => first_comparison(&merge, found),
-                    // It may be on a node that can get no files, and has worked without them.
+                    // The volume may be on a node that cannot receive files, and has worked without
+                    // them.
                     Err(failure) if merge.forced.is_empty() => match merge.options_to_keep() {
                         Some(keep) => Err(Failure::Invalid(one_line(&format!(
                             "{failure}; to deploy with the files that the volume has, add {keep}"
@@ -162,8 +163,9 @@ impl Merges {
         Ok(())
     }
 
-    /// After a failure, says which volumes have their earlier files again. One that this process
-    /// has changed gets them if all its services have their earlier specs.
+    /// After a failed deployment, reports which volumes have their earlier files again. A volume
+    /// that this process has changed itself is restored here, if all its services have their
+    /// earlier specs.
     pub async fn undo(
         &self,
         connection: &Connection,
@@ -177,6 +179,7 @@ impl Merges {
         if records.iter().any(Record::is_active) {
             return Ok(());
         }
+
         let has_written =
             records.first().is_some_and(|last| !last.deployment.file_reports.is_empty());
         let lists = stored_project::get(connection, stack, "")
@@ -184,6 +187,7 @@ impl Merges {
             .map_err(Failure::call("read the project"))?
             .volume_files;
         let live = services(connection, stack).await?;
+
         let digest = |spec: &ServiceSpec| spec.container()?.labels.get(FILES_DIGEST).cloned();
         let is_applied = |spec: &ServiceSpec| {
             let mut specs = live.iter().filter_map(|service| service.spec.as_ref());
@@ -191,6 +195,7 @@ impl Merges {
                 spec_name(stored) == spec_name(spec) && digest(stored) == digest(spec)
             })
         };
+
         for earlier in self.changing().filter_map(|merge| merge.base.list()) {
             let volume = &earlier.volume;
             if !self.changed_directly.contains(volume) {
@@ -202,6 +207,8 @@ impl Merges {
                 }
                 continue;
             }
+
+            // The new files stay if any service that mounts the volume has got its new spec.
             let specs = file.services.iter().filter_map(|service| service.spec.as_ref());
             let mut users = specs.filter(|spec| {
                 one_off::purpose(spec).is_none()
@@ -210,6 +217,7 @@ impl Merges {
             if users.any(is_applied) {
                 continue;
             }
+
             let first = MergeFilesRequest { wanted: Some(earlier.clone()), ..Default::default() };
             let merged = send(connection, vec![first]).await?;
             let text = if merged.conflicts.is_empty() && merged.unavailable.is_empty() {
@@ -338,6 +346,7 @@ pub async fn restore(
     if plan.changes_files && !dry_run {
         return Ok(());
     }
+
     let connection = &session.connection;
     let request =
         RestoreFilesRequest { stack: stack.to_owned(), deployment: plan.rollback_to, dry_run };
@@ -347,6 +356,7 @@ pub async fn restore(
         Err(status) if status.code() == Code::Unimplemented => return Ok(()),
         Err(status) => return Err(Failure::call("restore the files of volumes")(status)),
     };
+
     let mut warnings = restored.warnings;
     for merged in &restored.volumes {
         print(session, merged, dry_run, str::to_owned)?;

@@ -1,4 +1,4 @@
-//! What the swarm keeps of a deployment that leaves services out, as `skep up web` does.
+//! Decides what the swarm keeps when a deployment leaves services out, as `skep up web` does.
 
 use std::collections::BTreeMap;
 

@@ -52,7 +52,8 @@ async fn failing(connection: &Connection, stack: &str) -> Result<Vec<String>, Fa
     Ok(all.iter().map(|service| service.name().to_owned()).collect())
 }
 
-/// A note for each unchanged service that has exited with code 0, and does not look like a server.
+/// Returns a note for each unchanged service that has exited with code 0, and does not look like a
+/// server.
 pub async fn finished(
     connection: &Connection,
     stack: &str,
@@ -71,6 +72,7 @@ pub async fn finished(
     if names.is_empty() {
         return Ok(Vec::new());
     }
+
     let labels = of_stack(stack).labels.into_iter().collect();
     let tasks = task::list(connection, Filters { labels, ..Filters::default() }).await?;
     let all = services(connection, stack).await?;
@@ -82,6 +84,7 @@ pub async fn finished(
         names.contains(service.name())
             && newest.is_some_and(|task| has_finished(task) && !is_stopped_server(task))
     });
+
     let note = |name| {
         format!(
             "{name} has exited with code 0 within seconds, so only a change runs it again; if it is a server, give it 'restart: always'"

@@ -189,7 +189,7 @@ impl ComposeOptions {
         if rollout.is_dry_run() {
             return Ok(false);
         }
-        // What the leader refuses must stop nothing.
+        // Plan first, so that no container is stopped for a deployment that the leader refuses.
         let request = sequence.request(project.name(), project.files(), objects.clone());
         deployments::plan(&session.connection, &request).await?;
         adoption.stop(session).await?;

@@ -1,4 +1,5 @@
-//! What the swarm remembers of a project: its record, its variables and the files of its volumes.
+//! The state that the swarm stores for a project: its record, its variables and the files of its
+//! volumes.
 
 use std::collections::BTreeMap;
 

@@ -186,12 +186,14 @@ pub async fn remove(
     let specs = Vec::from_iter(services.iter().filter_map(|service| service.spec.as_ref()));
     let (own_names, mut external_names) = volume_names(stack, &specs);
     external_names.extend(spared);
+
     let request =
         RemoveStackVolumesRequest { stack: stack.to_owned(), own_names, external_names, dry_run };
     let request = connection.request_within(request, REMOVAL_TIMEOUT);
     let reply = connection.volumes().remove_stack_volumes(request).await;
     let reply = reply.map_err(failed(format!("remove the volumes of {stack}")))?.into_inner();
     reply.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+
     let mut failures = Vec::new();
     let mut had_files = false;
     for UnusedVolume { name, hostname, problem, size_bytes, .. } in reply.volumes {
@@ -204,6 +206,7 @@ pub async fn remove(
             failures.push(Failure::Invalid(one_line(&text)));
         }
     }
+
     if had_files {
         eprintln!("Nodes with room keep the data for 7 days; see 'skep volume ls --kept'");
     }

@@ -71,6 +71,7 @@ impl ProjectBuilds {
                 "a build needs the project's folder; give the path of its Compose file".into(),
             ));
         }
+
         let service = |build: &Build| build::Service {
             key: build.key.clone(),
             constraints: build.constraints.clone(),
@@ -89,6 +90,7 @@ impl ProjectBuilds {
             is_dry_run: rollout.is_dry_run(),
             is_quiet: rollout.is_quiet(),
         };
+
         let (mut names, mut checks) = (BTreeMap::new(), BTreeMap::new());
         for (key, image) in builds.run().await? {
             checks.insert(key.clone(), image.start_period.is_some_and(|time| time < START_PERIOD));

@@ -86,7 +86,8 @@ pub fn warn_of_files(project: &Project) {
     }
 }
 
-/// What the swarm keeps of a project whose objects were built, with the fields of `--ignore`.
+/// Collects the files that the swarm keeps for a project whose objects were built, with the fields
+/// of `--ignore`. Warns about unused and omitted files.
 pub fn kept_files(
     project: &Project,
     ignored_fields: Vec<String>,

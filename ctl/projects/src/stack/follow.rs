@@ -220,6 +220,7 @@ pub async fn follow(
     let mut last = Deployment::default();
     let mut lost_data = wait.lost_data();
     let mut causes = Causes::default();
+
     let poll = async || {
         last = follower.next().await.inspect_err(|_| display.end())?;
         lines.print(&mut session.output, &mut display, &last)?;
@@ -229,10 +230,14 @@ pub async fn follow(
         if last.state() == DeploymentState::Queued {
             return Ok(wait::Progress::Streaming);
         }
+
         display.show(&progress(&last), None, Instant::now());
         if !wait.is_quiet() && !wait.is_detached() {
             causes.show_new(&session.connection, &last, &mut display).await;
         }
+
+        // End the wait early at canaries that need a decision, when detached, or if data is
+        // missing.
         if let Some(news) = held_canaries(&session.connection, &last).await {
             display.end();
             news.iter().for_each(|line| eprintln!("{line}"));
@@ -257,6 +262,7 @@ pub async fn follow(
         }
         Ok(wait::Progress::Streaming)
     };
+
     let why = match wait.start().poll(poll).await {
         Ok(()) => {
             if !is_unfinished(&last) {
@@ -273,6 +279,8 @@ pub async fn follow(
             format!("stack {} did not converge: not within {limit}", one_line(stack))
         }
     };
+
+    // The deployment is unfinished. Say what is pending, and how to continue or cancel it.
     let pending = last
         .progress
         .iter()
@@ -453,12 +461,15 @@ impl Lines<'_> {
         if deployment.state() == DeploymentState::Queued {
             return Ok(());
         }
+
+        // The counters in `self` skip the entries that earlier calls have printed.
         let new = deployment.warnings.iter().skip(self.warnings);
         for warning in new.filter(|warning| !self.plan.warnings.contains(warning)) {
             display.end();
             eprintln!("Warning: {}", one_line(warning));
         }
         self.warnings = deployment.warnings.len();
+
         if self.plan.services.is_empty() && deployment.services > 0 {
             return Ok(());
         }
@@ -467,6 +478,7 @@ impl Lines<'_> {
             output.line(one_line(report))?;
         }
         self.file_reports = deployment.file_reports.len();
+
         let removed = deployment.removed.iter().skip(self.removed);
         let mut lines = Vec::from_iter(removed.map(|name| ("Removing", name.as_str())));
         for applied in deployment.applied.iter().skip(self.applied) {
@@ -484,6 +496,7 @@ impl Lines<'_> {
             lines.extend(doing.iter().map(|doing| (*doing, name.as_str())));
         }
         (self.applied, self.removed) = (deployment.applied.len(), deployment.removed.len());
+
         for (doing, name) in lines {
             display.end();
             output.line(format!("{doing} service {}", one_line(name)))?;

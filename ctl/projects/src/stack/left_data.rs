@@ -1,4 +1,4 @@
-//! What becomes of the local data of a stack that is removed.
+//! Tells the user what happens to the local data of a stack that is removed.
 
 use std::collections::BTreeSet;
 
@@ -48,6 +48,7 @@ fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<S
             }
         }
     }
+
     let mut sentences = Vec::new();
     if !anonymous.is_empty() {
         sentences.push(format!(
@@ -61,6 +62,7 @@ fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<S
         sentences
             .push(format!("this data stays on its nodes: {}", shortened(&Vec::from_iter(others))));
     }
+
     if !named.is_empty() && services.iter().any(|service| labels::has(service, labels::COMPOSE)) {
         sentences.push(format!(
             "the volumes keep their data; 'skep down -p {stack} --volumes' deletes them"
@@ -135,6 +137,7 @@ mod tests {
             mode: Some(Mode::Replicated(ReplicatedService { replicas: 0 })),
             ..Default::default()
         };
+
         let pinned = |name: &str, hostname: &str, owner: &str| LocalVolume {
             name: name.into(),
             hostname: hostname.into(),
@@ -150,6 +153,7 @@ mod tests {
             pinned("data-2", "node-2", "shop_db"),
             pinned("foreign", "node-2", "blog_db"),
         ];
+
         assert_eq!(
             sentences("shop", &[Service { spec: Some(spec), ..Default::default() }], &listed),
             [

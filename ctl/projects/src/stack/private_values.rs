@@ -17,7 +17,7 @@ const HIDDEN: &str = "(hidden)";
 /// The first words of a health check, which a file need not have.
 const TEST_KINDS: [&str; 3] = ["CMD", "CMD-SHELL", "NONE"];
 
-/// What the files of a deployment have, and those of the one that it replaces.
+/// The content of the files of a deployment, and of the deployment that it replaces.
 #[derive(Default)]
 pub struct Written {
     text: String,
@@ -71,7 +71,8 @@ impl Written {
         has_hidden
     }
 
-    /// What replaces a text; `None` if it is printed.
+    /// Returns the placeholder for a value that must be hidden, or `None` if the value may be
+    /// printed.
     fn hidden(&self, object: &str, field: &str, text: &str) -> Option<String> {
         if field.ends_with("ContainerSpec.Env") {
             let (name, value) = text.split_once('=')?;

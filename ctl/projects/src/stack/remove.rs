@@ -89,7 +89,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// It waits until the tasks have stopped, and does not speak of their data.
+    /// A removal that waits until the tasks have stopped, and prints nothing about their data.
     pub const WHOLE: Removal =
         Removal { is_dry_run: false, is_detached: false, wait: None, names_left_data: false };
 
@@ -203,7 +203,7 @@ impl Removal {
             if !tasks.is_empty() {
                 let nodes = Node::list(connection, Selection::default()).await;
                 let nodes = nodes.map_err(Failure::call("list nodes"))?;
-                // What runs on a node that is down stops when the node comes back.
+                // Tasks on a node that is down stop only when the node comes back.
                 let is_down = |task: &Task| {
                     let node = nodes.iter().find(|node| node.id == task.node_id);
                     node.is_some_and(|node| words::node_state(node) == "down")

@@ -18,7 +18,7 @@ use skep_proto::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Of a larger stack, first those nodes are asked that report no usage.
+/// The most nodes that are asked. In a larger stack, those that report no usage are asked first.
 const NODES_MAX: usize = 50;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node has this long to connect to a manager that has just started.

@@ -69,6 +69,7 @@ impl Status {
         let records = records(&session, &name).await?;
         let newest = &records[0];
         let stack = one_line(&name);
+
         if self.follow {
             if !newest.is_typed || newest.deployment.state() == DeploymentState::Detached {
                 let text = format!(
@@ -85,10 +86,12 @@ impl Status {
             )
             .await;
         }
+
         let services = super::list::services(&session.connection, &name).await?;
         if services.iter().filter_map(|service| service.spec.as_ref()).any(is_compose) {
             session.output.line("Kind: Compose project, deployed with 'skep up'")?;
         }
+
         let active: Vec<&Record> =
             records.iter().rev().filter(|record| record.is_active()).collect();
         let Some(running) = active.first() else {
@@ -99,12 +102,14 @@ impl Status {
             }
             return print_later_rollbacks(&mut session.output, &newest.deployment, &services);
         };
+
         for (index, record) in active.iter().enumerate() {
             if index > 0 {
                 session.output.line("")?;
             }
             print(&mut session.output, &record.deployment, &[])?;
         }
+
         if !Follower::new(&session.connection, &name, running.deployment.number)
             .has_controller()
             .await?
@@ -145,7 +150,8 @@ async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure>
     }
 }
 
-/// A service that has converged and has one of the `problems` now is shown with that.
+/// Prints a deployment. A service that has converged, but now has one of the `problems`, is shown
+/// with that problem.
 fn print(
     output: &mut Output,
     deployment: &Deployment,
@@ -171,6 +177,7 @@ fn print(
         .warnings
         .iter()
         .try_for_each(|warning| output.line(format!("Warning: {}", one_line(warning))))?;
+
     if deployment.applied.is_empty() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! What changes in the services of a stack, in the words of a Compose file.
+//! Summarizes the changes to the services of a stack, in the terms of a Compose file.
 
 use skep_ctl_operations::diff::differences;
 use skep_deployer::{content::name, steps::is_step};

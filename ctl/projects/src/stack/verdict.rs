@@ -1,5 +1,5 @@
-//! What is wrong with the services of a stack now. A deployment's record says only how it has
-//! ended.
+//! Finds the current problems of a stack's services. A deployment's record says only how the
+//! deployment ended.
 
 use std::fmt;
 

@@ -58,7 +58,7 @@ impl Import {
                     for name in &change.names {
                         session.output.line(format!("{done} {name}"))?;
                     }
-                    // What concerns all names comes with each certificate.
+                    // General warnings come with every certificate, so print each only once.
                     change.warnings.retain(|warning| warned.insert(warning.clone()));
                     warn(&change.warnings);
                     names.extend(change.names);

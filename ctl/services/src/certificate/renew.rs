@@ -21,7 +21,7 @@ pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 
 const RENEW: Words = Words { verb: "renew", done: "Renewed", noun: "renewal" };
 
-/// What the messages call the work.
+/// The words with which messages name the operation.
 pub(super) struct Words {
     pub verb: &'static str,
     pub done: &'static str,
@@ -89,6 +89,7 @@ pub(super) async fn follow(
 ) -> Result<Vec<Failure>, Failure> {
     let mut failures = Vec::new();
     while !open.is_empty() {
+        // Wait until any of the open names has a new certificate or a new failure.
         let poll = async || {
             let mut ended = list(&session.connection, Default::default()).await?.certificates;
             ended.retain(|now| {
@@ -114,6 +115,7 @@ pub(super) async fn follow(
                 break;
             }
         };
+
         for now in ended {
             if open.remove(&now.name).is_some_and(|before| is_renewed(&before, &now)) {
                 session.output.line(format!("{} {}", words.done, now.name))?;

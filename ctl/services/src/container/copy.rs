@@ -117,6 +117,7 @@ impl Copy {
                 "{path} ends with '..'; write the name of that folder"
             )));
         }
+
         let Chosen { container, count } = find(&session.connection, subject).await?;
         if count > 1 && is_upload {
             eprintln!(
@@ -124,6 +125,7 @@ impl Copy {
                 described(&container)
             );
         }
+
         let payloads = PayloadFiles::of_task(&session.connection, &container.task_id).await;
         if payloads.is_none() {
             eprintln!(
@@ -138,6 +140,7 @@ impl Copy {
             follows_link: self.follow_link,
             copied: Arc::default(),
         };
+
         let shows_progress = !self.quiet && Stream::Err.is_terminal();
         let copying = async {
             if is_upload {
@@ -156,6 +159,7 @@ impl Copy {
             outcome = copying => outcome,
             never = progress, if shows_progress => never,
         };
+
         if shows_progress {
             eprint!("\r\x1b[K");
             if outcome.is_ok() {
@@ -240,7 +244,7 @@ impl Transfer {
         if received.is_err() && local == "-" {
             return received;
         }
-        // It removes what it has unpacked if the end is missing.
+        // Always wait for the unpacker, which removes its files if the archive is truncated.
         let unpacked = unpacking.await.map_err(io::Error::other).and_then(|unpacked| unpacked);
         received?;
         unpacked.map_err(|error| match local {

@@ -93,7 +93,8 @@ impl ProjectChoice {
     }
 }
 
-/// That of the project in the working directory; `None` also if there is no project.
+/// Finds the service with this key in the project of the working directory. Returns `None` if there
+/// is no such service, or no project.
 pub async fn service(connection: &Connection, key: &str) -> Result<Option<Service>, Failure> {
     let project = (!is_captured()).then(|| project_name(&search()).ok()).flatten();
     let Some(project) = project else { return Ok(None) };

@@ -1,5 +1,5 @@
-//! What only a task's container can tell about its trouble: OOM kills, the output of a failing
-//! health check, and the addresses on which it listens.
+//! Reads the problems that only a task's container shows: OOM kills, the output of a failing health
+//! check, and the addresses on which it listens.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -33,6 +33,7 @@ pub async fn add_hints(
     failed.retain(|task| {
         task.status.as_ref().is_some_and(|status| status.state() == TaskState::Failed)
     });
+
     let previous = |explained: &TaskExplanation| {
         let in_slot = |task: &&Task| {
             task.slot == explained.slot && (explained.slot > 0 || task.node_id == explained.node_id)
@@ -42,6 +43,8 @@ pub async fn add_hints(
         last.map(|task| task.id.clone())
             .filter(|id| *id != explained.task_id && explained.state() <= TaskState::Running)
     };
+
+    // Only `TASKS_MAX` tasks are examined, so those that run without an earlier failure go last.
     let mut tasks: Vec<_> = explained.iter_mut().map(|task| (previous(task), task)).collect();
     tasks.sort_by_key(|(previous, task)| previous.is_none() && task.state() == TaskState::Running);
     let asking = tasks.into_iter().take(TASKS_MAX).map(|(previous, task)| async move {

@@ -18,7 +18,8 @@ use super::{at, payload_files::normalized};
 
 const SETUID_AND_SETGID: u32 = 0o6000;
 
-/// What happens to devices and setuid bits. In root's copy they can give others root's rights.
+/// Whether devices and setuid bits are kept. In a copy that root makes, they can give others root's
+/// rights.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Privileges {
     Drop,
@@ -103,6 +104,7 @@ impl Unpacker {
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         let modified = Timespec { tv_sec: header.mtime()?.try_into().unwrap_or(0), tv_nsec: 0 };
         let mut attributes = Attributes { mode: header.mode()?, modified };
+
         let special = |kind, device: Dev| {
             create_special(CWD, path.as_os_str().as_encoded_bytes(), kind, device as _)
         };
@@ -115,6 +117,7 @@ impl Unpacker {
         let warn = |what: &str| {
             eprintln!("Warning: {} {what} without --archive", one_line(&name.to_string_lossy()))
         };
+
         match header.entry_type() {
             EntryType::Directory => {
                 create_folder(&path)?;
@@ -136,6 +139,7 @@ impl Unpacker {
                 }
             }
         }
+
         if self.privileges == Privileges::Drop && attributes.mode & SETUID_AND_SETGID != 0 {
             warn("loses its setuid and setgid bits");
             attributes.mode &= !SETUID_AND_SETGID;

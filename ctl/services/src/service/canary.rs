@@ -94,6 +94,7 @@ pub fn preview(
     if services.is_empty() {
         return Err(Failure::Invalid("no canary update is in progress".into()));
     }
+
     for service in &services {
         let [stable, canary] = [&service.previous_spec, &service.spec].map(|spec| {
             spec.as_ref().map(skep_docker_json::inspect::service_spec).unwrap_or_default()
@@ -102,6 +103,7 @@ pub fn preview(
             Operation::Rollback => ("abort", differences(&canary, &stable)),
             _ => ("promote", differences(&stable, &canary)),
         };
+
         let (name, status) =
             (names::service(service), service.update_status.clone().unwrap_or_default());
         session

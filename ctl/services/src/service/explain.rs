@@ -44,12 +44,14 @@ impl Explain {
         let reply = session.connection.scheduling().explain(request).await;
         let doing = format!("explain {}", self.subject);
         let mut explained = reply.map_err(Failure::call(doing))?.into_inner();
+
         crate::container::add_hints(
             &session.connection,
             &explained.service_id,
             &mut explained.tasks,
         )
         .await;
+
         let refused = |error: FieldsError| Failure::Usage(format!("--format: {error}"));
         match &self.format {
             Format::Table => {
@@ -105,8 +107,8 @@ fn name(service: &str, task: &TaskExplanation) -> String {
     }
 }
 
-/// What is said of one task. What would help it stands with the nodes' answers, when those are
-/// shown.
+/// Formats the explanation of one task. If the nodes' answers are shown, the hints are printed with
+/// those instead.
 fn task_lines(
     service: &str,
     task: &TaskExplanation,
@@ -163,7 +165,7 @@ fn value(explained: &ExplainResponse) -> Value {
     })
 }
 
-/// What the filters make of the nodes, in the shape of inspected objects.
+/// Converts the filters' results for the nodes to JSON, in the style of inspected objects.
 pub fn placement_value(placement: &PlacementExplanation) -> Value {
     let rejection = |rejection: &FilterRejection| {
         let nodes: Vec<Value> = rejection

@@ -81,7 +81,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     }
 }
 
-/// What an operator may name where both a service and a single task make sense.
+/// The argument of a command that accepts either a service or a single task.
 enum Subject {
     Service(Box<Service>),
     Task(Box<Task>),

@@ -9,6 +9,7 @@ fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
     let misplaced = "quote the whole field: \"KEY=VALUE,…\"";
     let mut fields = Vec::new();
     let mut chars = text.chars().peekable();
+
     loop {
         let mut field = String::new();
         if chars.next_if_eq(&'"').is_some() {
@@ -29,6 +30,7 @@ fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
             }
         }
         fields.push(field);
+
         match chars.next() {
             None => return Ok(fields),
             Some(',') => {}

@@ -87,6 +87,7 @@ fn long(text: &str) -> Result<PortConfig, InvalidValue> {
             }
         }
     }
+
     if port.target_port == 0 {
         return Err(InvalidValue::new("missing target=PORT"));
     }

@@ -152,6 +152,7 @@ fn resources(page: &mut Page, task: &TaskSpec) {
     if given.is_empty() {
         return;
     }
+
     page.heading(0, "Resources");
     for (name, amounts) in given {
         page.heading(1, name);

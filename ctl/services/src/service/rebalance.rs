@@ -54,6 +54,7 @@ impl Rebalance {
         if self.cancel {
             return cancel(session, service_ids).await;
         }
+
         let planned = self.plan(&session, &service_ids, self.dry_run).await?;
         planned.notes.iter().for_each(|note| eprintln!("Note: {}", one_line(note)));
         if planned.moves_total == 0 {
@@ -63,6 +64,7 @@ impl Rebalance {
                 "no other task has to move"
             });
         }
+
         let rows: Vec<Value> = planned.moves.iter().map(row).collect();
         session.output.table(COLUMNS, &rows)?;
         let more = planned.moves_total.saturating_sub(rows.len() as u64);
@@ -72,6 +74,8 @@ impl Rebalance {
         if self.dry_run || self.wait.is_detached() {
             return Ok(());
         }
+
+        // After the moves, a dry run shows whether the tasks are spread evenly.
         self.follow(&session, &planned).await?;
         let plan_again = async || self.plan(&session, &service_ids, true).await;
         match self.wait.start().retry(plan_again).await?.moves_total {

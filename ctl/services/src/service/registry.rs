@@ -171,7 +171,7 @@ fn set_platforms(task: &mut TaskSpec, pinned: &Pinned) {
     }
 }
 
-/// One warning for all images that have no digest because their lookup failed.
+/// Returns one warning for all images that have no digest because their lookup failed.
 pub fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
     let (mut missing, mut failures) = (Vec::new(), Vec::new());
     for (image, lookup) in lookups.iter().filter(|(image, _)| !image.contains('@')) {
@@ -181,6 +181,7 @@ pub fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
             Ok(_) => {}
         }
     }
+
     let mut texts = Vec::new();
     if !missing.is_empty() {
         texts.push(format!(

@@ -80,6 +80,7 @@ fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: b
     let task = spec.as_mut().and_then(|spec| spec.task.as_deref_mut());
     let image =
         task.and_then(container).map(|container| container.image.clone()).unwrap_or_default();
+
     let changes = match (before.and_then(|before| before.spec.as_ref()), &revision.spec) {
         (_, None) => "too large to keep".to_owned(),
         (None, _) => String::new(),
@@ -93,6 +94,7 @@ fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: b
             shortened(&Vec::from_iter(fields))
         }
     };
+
     json!({
         "ID": revision.number,
         "CreatedAt": time::ago_or_nothing(revision.created_at.as_ref()),
@@ -123,6 +125,7 @@ impl Diff {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         let revisions = list(&session.connection, &service).await?;
+
         let number = |at: usize| revisions.get(at).map(|revision| revision.number);
         let numbers = match self.rollback_to {
             Some(to) => [number(0), Some(to)],
@@ -134,12 +137,14 @@ impl Diff {
                 service.name()
             )));
         };
+
         let (old, new) = (spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
         let found = if self.rollback_to.is_some() {
             compared(old, &stored_spec(old, new, SpecChange::Revert))
         } else {
             compared(old, new)
         };
+
         let hidden = |number| {
             Some(revisions.iter().find(|revision| revision.number == number)?.hidden_version)
         };

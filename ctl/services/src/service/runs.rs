@@ -69,12 +69,14 @@ impl Run {
         if self.wait.is_detached() {
             return Ok(());
         }
+
         let see = format!("see 'skep service runs {name}'");
         let messages = Messages {
             timed_out: format!("run {number} of {name} did not end"),
             hint: format!("it continues, {see}"),
             interrupted: format!("interrupted; run {number} continues, {see}"),
         };
+
         let mut lost_data = self.wait.lost_data();
         let poll = async || {
             let progress = progress(connection, &service, number).await?;
@@ -86,6 +88,7 @@ impl Run {
             Ok(progress)
         };
         let run = self.wait.start().until(messages, poll).await?;
+
         if run.state() != JobRunState::Succeeded {
             let error = if run.error.is_empty() {
                 String::new()

@@ -1,5 +1,4 @@
-//! What each option of `service create` and `service update` makes of ordinary and of wrong
-//! spellings.
+//! Tests how each option of `service create` and `service update` parses valid and invalid values.
 //!
 //! The tables hold a command line and what it changes in the spec, in the words of an inspected
 //! service: `PATH = VALUE`, null for what is gone, or `refused`. They were compared with the specs
@@ -19,8 +18,8 @@ use super::{
     update::Update,
 };
 
-/// What managers do anyway where a spec says nothing; the stock command line writes some of it
-/// down.
+/// The defaults that managers apply where a spec is silent. The stock command line writes some of
+/// them into the spec.
 const DEFAULTS: &str = r#"{
     "RestartPolicy.Condition": "any",
     "RestartPolicy.Delay": 5000000000,
@@ -84,7 +83,8 @@ fn updated(options: &str, mut spec: ServiceSpec) -> Result<ServiceSpec, Box<dyn 
     Ok(spec)
 }
 
-/// What a spec says, by path, without what says nothing. Lists of objects are values as a whole.
+/// Flattens a spec into values by path, leaving out empty and default values. A list of objects is
+/// one value.
 fn fields(spec: ServiceSpec) -> BTreeMap<String, Value> {
     let defaults: BTreeMap<String, Value> = serde_json::from_str(DEFAULTS).unwrap();
     let mut fields = BTreeMap::new();

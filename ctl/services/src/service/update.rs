@@ -230,6 +230,7 @@ impl Scale {
         if self.dry_run.is_asked() {
             return self.preview(session).await;
         }
+
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
         for ScaleTarget { name, replicas } in &self.targets {
@@ -252,6 +253,7 @@ impl Scale {
                 Err(failure) => failures.push(failure),
             }
         }
+
         for service in &scaled {
             if let Err(failure) =
                 self.wait.wait(&session.connection, service, Operation::Update).await

@@ -16,7 +16,7 @@ use skep_proto::{
 use skep_records::image_updates::image_of;
 use tonic::Code;
 
-/// Prints what the spec of the service probably does not mean, and the labels that the leader
+/// Warns about probable mistakes in the spec of the service, and about labels that the leader
 /// ignores.
 pub async fn print(connection: &Connection, service: &Service) {
     service
@@ -24,6 +24,7 @@ pub async fn print(connection: &Connection, service: &Service) {
         .iter()
         .flat_map(of_spec)
         .for_each(|warning| eprintln!("Warning: {}", one_line(&warning)));
+
     let is_sticky = |spec: &ServiceSpec| sticky::label(spec) == Some(true);
     let had_no_tasks = |spec: &ServiceSpec| matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 0);
     if service.spec.as_ref().is_some_and(is_sticky)
@@ -34,8 +35,10 @@ pub async fn print(connection: &Connection, service: &Service) {
             "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service release --to NODE {name}.1'"
         );
     }
+
     print_cluster_volumes(connection, service).await;
     print_missing_repository(connection, service).await;
+
     let ignored: Vec<&str> = SETTINGS
         .iter()
         .filter(|setting| !setting.without_skep.is_empty())

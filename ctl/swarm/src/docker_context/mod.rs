@@ -40,16 +40,19 @@ pub fn run(command: Command, control: &Path) -> Result<(), Failure> {
     let socket = control.with_file_name("docker.sock");
     let default_host =
         format!("unix://{}", std::path::absolute(&socket).unwrap_or(socket).display());
+
     match command {
         Command::Enable { host } => {
             let host = host.unwrap_or(default_host);
             User::Caller.docker(&["--host", &host, "version"]).map_err(|error| {
                 Failure::Invalid(format!("{error}; check that skepd runs, use sudo, or set --host"))
             })?;
+
             for user in User::callers()? {
                 enable(&user, &host)?;
                 output.line(format!("docker now uses Skep for {user}."))?;
             }
+
             for name in OVERRIDING_VARIABLES {
                 if env::var_os(name).is_some_and(|value| !value.is_empty()) {
                     output.line(format!("{name} overrides this: unset it."))?;

@@ -5,7 +5,7 @@ use skep_diagnosis::{Finding, Id, Risk, Severity, clones, title};
 use skep_docker_json::words::capitalized;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 
-/// What is wrong with the daemon's state, if anything is.
+/// Returns a finding about the daemon's state, if there is anything to report.
 pub fn finding(status: &GetStatusResponse) -> Option<Finding> {
     if !status.original.is_empty() {
         let found =

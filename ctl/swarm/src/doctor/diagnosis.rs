@@ -24,12 +24,12 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// The managers with their reports.
     pub managers: Vec<DiagnosisManager>,
-    /// What the daemon says about itself, if it answers.
+    /// The daemon's own status, if it answers.
     pub status: Option<GetStatusResponse>,
 }
 
 impl Diagnosis {
-    /// Never fails: whatever keeps it from looking is a finding.
+    /// Diagnoses the target. Never fails: any error that prevents a check becomes a finding.
     pub async fn make(
         target: &Target,
         timeout: Duration,
@@ -43,6 +43,7 @@ impl Diagnosis {
             let status = status.map_err(Failure::call("read the state of the daemon"))?;
             Ok::<_, Failure>((connection, status.into_inner()))
         };
+
         let mut diagnosis = match asked.await {
             Ok((connection, status)) => diagnose_daemon(&connection, status, request).await,
             Err(failure) if target.socket().is_err() => {
@@ -61,6 +62,7 @@ impl Diagnosis {
             }
             Err(failure) => without_daemon(&failure, machine).await,
         };
+
         diagnosis.findings.sort_by_key(|finding| finding.severity);
         diagnosis
     }

@@ -9,7 +9,7 @@ const ANSWER_SECONDS_MAX: &str = "2";
 
 const ID: Id = Id::SystemdUnit;
 
-/// What systemd says about the unit. Nothing on a machine without systemd.
+/// Asks systemd about the unit, and reports its state. Returns `None` on a machine without systemd.
 pub fn finding() -> Option<Finding> {
     let properties = "--property=LoadState,ActiveState,SubState,Result,ExecMainStatus";
     let answer = Command::new("timeout")
@@ -23,6 +23,7 @@ fn check_properties(text: &str) -> Option<Finding> {
     let values: BTreeMap<&str, &str> =
         text.lines().filter_map(|line| line.trim().split_once('=')).collect();
     let value = |name: &str| values.get(name).copied().unwrap_or_default();
+
     let title = title!("the systemd unit skepd is not working");
     let log = "journalctl -u skepd -n 50 --no-pager";
     let finding = |severity, what: String, advice: &str, todo: &[&str]| {
@@ -32,6 +33,7 @@ fn check_properties(text: &str) -> Option<Finding> {
                 .actions(todo.iter().map(|line| Action::shell(Risk::None, *line))),
         )
     };
+
     match (value("LoadState"), value("ActiveState")) {
         ("" | "not-found", _) => None,
         ("loaded", "failed") => {

@@ -180,6 +180,7 @@ mod tests {
         ] {
             assert_eq!(shown(subnets, ranges, gateways, aux), expected, "{subnets}");
         }
+
         assert!(auxiliary("10.1.0.1").is_err() && auxiliary("router=x").is_err());
     }
 }

@@ -28,7 +28,7 @@ pub struct Inspection {
 }
 
 impl Inspection {
-    /// Prints the named networks. What is found is printed also when others are not.
+    /// Prints the named networks. Those that are found are printed even if others are not.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut found = Vec::new();
         let mut failures = Vec::new();
@@ -38,6 +38,7 @@ impl Inspection {
                 Err(failure) => failures.push(failure),
             }
         }
+
         let ids = || found.iter().map(|network| network.id.clone()).collect();
         let usages = if found.is_empty() {
             None
@@ -45,6 +46,7 @@ impl Inspection {
             usage::of(&session.connection, ids(), self.verbose).await?
         };
         let usage = |network: &Network| usages.as_ref().and_then(|all| all.get(&network.id));
+
         if self.pretty {
             for (number, network) in found.iter().enumerate() {
                 if number > 0 {
@@ -71,6 +73,7 @@ impl Inspection {
             let values: Vec<Value> = found.iter().map(value).collect();
             session.output.inspect(&values, &self.inspect.options)?;
         }
+
         stored::all_done(failures)
     }
 }

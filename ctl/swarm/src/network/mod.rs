@@ -77,7 +77,7 @@ impl Removal {
     /// Asks for confirmation before the ingress network is removed.
     async fn confirm(&self, session: &Session) -> Result<(), Failure> {
         for name in &self.remove.names {
-            // What cannot be found is reported when it is to be removed.
+            // A network that cannot be found is reported later, by the removal.
             let Ok(network) = resolve::<Network>(&session.connection, name).await else { continue };
             if network.spec.as_ref().is_some_and(|spec| spec.ingress) {
                 eprintln!(

@@ -48,12 +48,14 @@ fn usage(page: &mut Page, usage: &NetworkUsage) {
         page.value(1, "In use", format!("{} of {}", subnet.used, subnet.total));
         page.value(1, "Free", subnet.free.to_string());
     }
+
     page.value(0, "Services", usage.services_total.to_string());
     page.value(0, "Tasks", usage.tasks_total.to_string());
     page.value(0, "Nodes", usage.nodes_total.to_string());
     if usage.holders.is_empty() {
         return;
     }
+
     page.heading(0, "Holders");
     for holder in &usage.holders {
         let place = match holder.hostname.as_str() {

@@ -1,4 +1,4 @@
-//! What a drain does to the tasks of a node.
+//! Predicts the effects of a drain on the tasks of a node.
 
 use std::collections::HashSet;
 
@@ -58,7 +58,7 @@ pub async fn leaving_tasks(
     leaving_tasks_if(connection, nodes, |_| true).await
 }
 
-/// The same for a change that stops only some tasks.
+/// Like `leaving_tasks`, for a change that stops only the tasks for which `stops` is true.
 pub async fn leaving_tasks_if(
     connection: &Connection,
     nodes: &[Node],

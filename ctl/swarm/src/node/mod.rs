@@ -111,6 +111,7 @@ impl Inspect {
                 Err(failure) => failures.push(failure),
             }
         }
+
         let shortages = shortages::ask(&session.connection).await;
         let drains = moves::drains(&session.connection, &found).await;
         if self.pretty {
@@ -134,6 +135,7 @@ impl Inspect {
             let values: Vec<_> = found.iter().map(value).collect();
             session.output.inspect(&values, &self.options)?;
         }
+
         stored::all_done(failures)
     }
 }

@@ -7,18 +7,20 @@ use skep_docker_json::words::{self, capitalized};
 use skep_input::quantities::{cpus_text, memory_text};
 use skep_proto::swarmkit::{Node, PluginDescription};
 
-/// The node, without its certificates. `waits` says why it waits for an address, `drain` what is
-/// left while it is emptied; both may be empty.
+/// Formats the node, without its certificates. `waits` says why it waits for an address, and
+/// `drain` what is left while it is drained; both may be empty.
 pub fn lines(node: &Node, waits: &str, drain: &str) -> Vec<String> {
     let description = node.description.clone().unwrap_or_default();
     let status = node.status.clone().unwrap_or_default();
     let annotations = node.spec.clone().and_then(|spec| spec.annotations).unwrap_or_default();
+
     let mut page = Page::default();
     page.value(0, "ID", &node.id);
     page.pairs("Labels", &annotations.labels);
     page.value(0, "Hostname", description.hostname);
     let joined = node.meta.as_ref().and_then(|meta| meta.created_at);
     page.value(0, "Joined at", joined.map(|at| at.to_string()).unwrap_or_default());
+
     page.heading(0, "Status");
     page.value(1, "State", capitalized(words::node_state(node)));
     page.value(1, "Message", status.message);
@@ -32,14 +34,17 @@ pub fn lines(node: &Node, waits: &str, drain: &str) -> Vec<String> {
         page.value(1, "Raft Status", capitalized(words::reachability(node)));
         page.value(1, "Leader", if manager.leader { "Yes" } else { "No" });
     }
+
     let platform = description.platform.unwrap_or_default();
     page.heading(0, "Platform");
     page.value(1, "Operating System", platform.os);
     page.value(1, "Architecture", platform.architecture);
+
     let resources = description.resources.unwrap_or_default();
     page.heading(0, "Resources");
     page.value(1, "CPUs", cpus_text(resources.nano_cpus));
     page.value(1, "Memory", memory_text(resources.memory_bytes));
+
     let engine = description.engine.unwrap_or_default();
     plugins(&mut page, engine.plugins);
     page.value(0, "Engine Version", engine.engine_version);

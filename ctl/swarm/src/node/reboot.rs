@@ -59,6 +59,7 @@ impl Reboot {
         if self.cancel {
             return cancel(session).await;
         }
+
         let round = self.start(&session).await?;
         for warning in &round.warnings {
             eprintln!("Warning: {}", one_line(warning));
@@ -71,6 +72,7 @@ impl Reboot {
             };
             return session.output.line(format!("No machine needs {what}"));
         }
+
         if self.dry_run {
             let row = |machine: &RebootedMachine| {
                 let action = if machine.daemon_only { "restart skepd" } else { "reboot" };
@@ -78,6 +80,7 @@ impl Reboot {
             };
             return session.output.table(COLUMNS, round.machines.iter().map(row));
         }
+
         if !self.wait.is_detached() {
             self.follow(&session, &round).await?;
         }
@@ -157,7 +160,7 @@ fn failure(doing: &'static str) -> impl FnOnce(Status) -> Failure {
     }
 }
 
-/// What the round does now.
+/// Describes the current step of a round of reboots.
 fn step(round: &RebootRound) -> String {
     let line = match (round.phase(), current(round)) {
         (Phase::Emptying, Some(machine)) => {

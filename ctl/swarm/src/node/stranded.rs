@@ -19,7 +19,7 @@ use tonic::{Code, Response, Status};
 
 use super::left_behind::LeavingTask;
 
-/// What happens to the nodes.
+/// The change that is made to the nodes.
 #[derive(Clone, Copy)]
 pub enum Change<'a> {
     /// The volumes of the `leaving` tasks are named already, and the `moved` ones do not stay.
@@ -100,7 +100,7 @@ fn or_empty<T: Default>(reply: Result<Response<T>, Status>) -> Result<T, Status>
     }
 }
 
-/// A sentence for each volume of a node that a service needs, and one for the others.
+/// Returns a sentence for each volume of a node that a service needs, and one for all others.
 fn sentences<'v>(
     host: &str,
     volumes: impl Iterator<Item = &'v LocalVolume>,
@@ -132,6 +132,7 @@ fn sentences<'v>(
             (true, ..) => others.push(name),
         }
     }
+
     if !others.is_empty() {
         found.push(format!(
             "volumes that no service needs now stay on {host}: {}",
@@ -174,11 +175,13 @@ mod tests {
             volume("moved", "db", true),
             LocalVolume { is_old: true, ..volume("old", "db", false) },
         ];
+
         let (needing, moved) = (BTreeSet::from(["db", "job"]), ["moved".to_owned()]);
         let starts = |change| {
             let all = sentences("n1", volumes.iter(), &needing, change);
             Vec::from_iter(all.iter().map(|text| text.split(';').next().unwrap().to_owned()))
         };
+
         assert_eq!(
             starts(Change::Drain { leaving: &[], moved: &moved }),
             [

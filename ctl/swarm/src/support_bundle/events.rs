@@ -12,7 +12,7 @@ use skep_ctl_base::connect::Connection;
 use super::contents::Contents;
 
 const FILE: &str = "events.json";
-/// What is asked for. A manager holds the last 10,000 changes.
+/// The age of the oldest events that are requested. A manager holds the last 10,000 changes.
 const AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Adds the changes that the manager still holds.

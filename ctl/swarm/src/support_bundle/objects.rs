@@ -26,6 +26,7 @@ pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mu
         list::<Secret>(connection),
         list::<Config>(connection),
     );
+
     match cluster {
         Ok(cluster) => {
             let line = inspect::cluster(&redactor.object("Cluster", &cluster));
@@ -33,6 +34,7 @@ pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mu
         }
         Err(failure) => contents.missing("objects/cluster.json", &failure.to_string()),
     }
+
     let mut add = |name: &str, about: &str, found: Result<Vec<Value>, Status>| match found {
         Ok(lines) => contents.add_lines(&format!("objects/{name}.json"), about, lines),
         Err(status) => contents.missing(&format!("objects/{name}.json"), status.message()),
@@ -44,6 +46,7 @@ pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mu
             })
         };
     }
+
     add("nodes", "nodes", shown!(nodes, "Node", inspect::node));
     add(
         "services",

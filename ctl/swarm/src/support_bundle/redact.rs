@@ -69,7 +69,8 @@ pub struct Redactor {
     with_environment: bool,
     /// The texts that were removed.
     pub removed: BTreeSet<String>,
-    /// What was shown: a text that is public in one place is no secret in another.
+    /// The texts that were left visible. A text that is public in one place is no secret in
+    /// another.
     pub shown: BTreeSet<String>,
 }
 
@@ -163,7 +164,7 @@ mod tests {
     /// A message in which every text is this one.
     fn full(descriptor: MessageDescriptor, text: &str, depth: usize) -> DynamicMessage {
         let mut message = DynamicMessage::new(descriptor.clone());
-        // Of the choices only one can be set.
+        // Only one field of a `oneof` can be set.
         let is_other_runtime = |field: &FieldDescriptor| {
             let choice = field.containing_oneof();
             choice.is_some_and(|choice| choice.name() == "runtime") && field.name() != "container"

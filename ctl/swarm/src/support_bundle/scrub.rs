@@ -8,7 +8,7 @@ use super::redact::{REMOVED, Redactor};
 
 /// Shorter texts are words and numbers that stand everywhere.
 const SECRET_CHARS_MIN: usize = 6;
-/// What the swarm's own tokens and keys begin with.
+/// The prefixes of the swarm's own tokens and keys.
 const OWN_SECRETS: [&str; 2] = ["SWMTKN-", "SWMKEY-"];
 
 /// Replaces known secrets.

@@ -57,11 +57,13 @@ impl Ca {
         if !self.rotate {
             return output.raw(&root(&cluster(connection).await?)?);
         }
+
         let change = self.read()?;
         update_cluster(connection, KeyRotation::default(), |spec| {
             change.apply(spec.ca_config.get_or_insert_default());
         })
         .await?;
+
         if !self.quiet {
             eprintln!(
                 "Note: nodes will not trust a swarm that is restored from an earlier backup. Take a new one when the rotation has finished."
@@ -75,6 +77,7 @@ impl Ca {
         if self.detach {
             return Ok(());
         }
+
         let hint = "still in progress; it waits for nodes that are down until they return or are removed \
                     ('skep doctor' names them)";
         let messages = Messages {

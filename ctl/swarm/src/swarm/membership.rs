@@ -1,4 +1,4 @@
-//! What `init`, `join` and `leave` have in common: the daemon waits for its Docker Engine.
+//! The code that `init`, `join` and `leave` share: in each, the daemon waits for its Docker Engine.
 
 use std::time::Duration;
 

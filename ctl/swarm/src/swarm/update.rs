@@ -128,6 +128,8 @@ impl Update {
             let config = spec.dispatcher.get_or_insert_default();
             config.heartbeat_period = Some(wire_duration(period));
         }
+
+        // Skep's own settings are stored as labels of the cluster.
         if let Some(after) = self.dead_manager_after {
             let labels = &mut spec.annotations.get_or_insert_default().labels;
             match after {
@@ -150,6 +152,7 @@ impl Update {
             let Some(value) = value else { continue };
             spec.annotations.get_or_insert_default().labels.insert(label.to_owned(), value);
         }
+
         if let Some(limit) = self.task_history_limit {
             spec.orchestration.get_or_insert_default().task_history_retention_limit = limit;
         }

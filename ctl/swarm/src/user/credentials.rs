@@ -80,6 +80,8 @@ impl Certificate {
             Some(manager) => manager,
             None => connection.status().await?.advertise_addr,
         };
+
+        // Create the file first, so that no certificate is issued that cannot be saved.
         let path = self
             .output
             .unwrap_or_else(|| format!("{}.dockercontext", name.replace('/', "_")).into());
@@ -95,6 +97,7 @@ impl Certificate {
             .mode(0o600)
             .open(&path)
             .map_err(unwritable)?;
+
         let host = manager
             .rsplit_once(':')
             .map_or("", |(host, _)| host)
@@ -111,11 +114,13 @@ impl Certificate {
             .create_certificate(connection.request(request))
             .await
             .map_err(Failure::call("create a certificate"));
+
         let written = created.and_then(|created| {
             write_context(file, &name, &manager, created.get_ref()).map_err(unwritable)?;
             Ok(created.into_inner().credential)
         });
         announce("Certificate", written.inspect_err(|_| drop(fs::remove_file(&path)))?);
+
         let quoted = shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned();
         session.output.line(format!("To use it: docker context import swarm {quoted}"))
     }
@@ -133,6 +138,7 @@ fn write_context(
         "Metadata": { "Description": format!("Skep, as {user}") },
         "Endpoints": { "docker": { "Host": format!("tcp://{manager}"), "SkipTLSVerify": false } },
     });
+
     let mut archive = tar::Builder::new(file);
     for (name, text) in [
         ("meta.json", &meta.to_string()),

@@ -191,6 +191,7 @@ impl Revoke {
                     )
                 }
             };
+
         print_notes(&revoked.map_err(Failure::call("revoke it"))?);
         session.output.line(format!("{} {what}.", self.name))
     }

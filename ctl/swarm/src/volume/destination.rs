@@ -14,7 +14,7 @@ pub enum Destination {
     Standard(Stream),
     /// A device, a pipe or a link, which must not be replaced.
     InPlace(File),
-    /// It gets its name when it is complete.
+    /// A temporary file, which gets its final name when it is complete.
     New(NamedTempFile, PathBuf),
 }
 

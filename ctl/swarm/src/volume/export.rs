@@ -56,6 +56,8 @@ impl Export {
             transfer_id: 0,
             is_live: self.live,
         };
+
+        // With `--stop`, the node takes a snapshot first, and that is downloaded.
         if self.stop {
             let max_downtime = self.max_downtime.and_then(|limit| limit.try_into().ok());
             let snapshot = SnapshotVolumeRequest {
@@ -72,6 +74,7 @@ impl Export {
                     .await?;
             (request.node_id, request.transfer_id) = (done.node_id, done.transfer_id);
         }
+
         let incomplete = |why: &dyn std::fmt::Display| {
             Failure::Invalid(format!("the archive is incomplete: {why}"))
         };
@@ -89,6 +92,7 @@ impl Export {
             }
             Err(incomplete(&"the manager has ended the stream"))
         };
+
         tokio::select! {
             result = download => result,
             () = interrupted() => Err(incomplete(&"interrupted")),

@@ -55,12 +55,15 @@ pub async fn until_ended(
         interrupted: format!("interrupted during the {kind}; {hint}"),
         hint,
     };
+
     let (mut shown, mut shown_at) = (VolumeOperation::default(), Instant::now());
     let poll = async || {
         let now = get(connection, operation.number).await?;
         if now.has_ended() {
             return Ok(Progress::Done(now));
         }
+
+        // Print a line for a new phase or message, and for copied bytes every `PROGRESS_INTERVAL`.
         let has_progress =
             now.copied_bytes != shown.copied_bytes && shown_at.elapsed() >= PROGRESS_INTERVAL;
         if !has_progress && now.phase == shown.phase && now.message == shown.message {
@@ -70,6 +73,7 @@ pub async fn until_ended(
         (shown, shown_at) = (now, Instant::now());
         Ok(Progress::Running(line))
     };
+
     wait.start().until(messages, poll).await
 }
 
@@ -83,7 +87,7 @@ async fn get(connection: &Connection, number: u64) -> Result<VolumeOperation, Fa
     })
 }
 
-/// What an operation is doing.
+/// Describes the current step of an operation.
 pub fn progress(operation: &VolumeOperation) -> String {
     let VolumeOperation { size_bytes, copied_bytes, to_hostname, message, service_names, .. } =
         operation;

@@ -235,6 +235,7 @@ fn details(volume: &LocalVolume) -> Value {
             "RestartedAt": time(operation.restarted_at),
         })
     });
+
     json!({
         "Name": volume.name,
         "NodeID": volume.node_id,

@@ -96,6 +96,7 @@ pub async fn run(
         if request.names.is_empty() { "the volumes".to_owned() } else { request.names.join(", ") };
     let reply = connection.volumes().move_volumes(slow_request(connection, request)).await;
     let operations = reply.map_err(Failure::call(format!("move {what}")))?.into_inner().operations;
+
     let mut failures = Vec::new();
     for operation in &operations {
         if dry_run || wait.is_detached() {
@@ -114,6 +115,7 @@ pub async fn run(
             Err(failure) => return Err(failure),
         }
     }
+
     stored::all_done(failures)?;
     Ok(operations.into_iter().flat_map(|operation| operation.volumes).collect())
 }

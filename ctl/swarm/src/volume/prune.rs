@@ -102,7 +102,7 @@ impl Prune {
     }
 }
 
-/// What the command would remove. An empty `stack` means all.
+/// Lists the volumes that the command would remove. An empty `stack` means all stacks.
 pub(super) async fn unused(connection: &Connection, stack: &str) -> Result<UnusedVolumes, Failure> {
     let request = slow_request(connection, ListUnusedVolumesRequest { stack: stack.to_owned() });
     let reply = connection.volumes().list_unused_volumes(request).await;

@@ -65,7 +65,8 @@ pub fn root(inventory: &Inventory) -> Vec<Finding> {
     vec![Finding::new(ID, severity, title, what).advice(Risk::None, advice).actions([rotate])]
 }
 
-/// A node whose certificate has ended is refused by every manager.
+/// Reports node certificates that are overdue for renewal, or unknown. Every manager refuses a node
+/// whose certificate has expired.
 pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
     const ID: Id = Id::NodeCertificate;
     let (mut overdue, mut unknown) = (Vec::new(), Vec::new());
@@ -80,6 +81,7 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
             None => unknown.push(node),
         }
     }
+
     let mut found = Vec::new();
     if !overdue.is_empty() {
         let ends: Vec<String> = overdue
@@ -98,6 +100,7 @@ pub fn nodes(inventory: &Inventory) -> Vec<Finding> {
                 .objects(overdue.iter().map(|(node, _)| objects::node(node))),
         );
     }
+
     if !unknown.is_empty() {
         let names: Vec<&str> = unknown.iter().map(|node| node.name()).collect();
         let what = format!(

@@ -33,7 +33,7 @@ fn finding(severity: Severity, what: String) -> Finding {
         .actions([Action::shell(Risk::None, clocks::COMMAND)])
 }
 
-/// Managers whose clock is not that of the leader.
+/// Reports the managers whose clock differs from the leader's.
 pub fn managers(inventory: &Inventory) -> Vec<Finding> {
     let mut differences: HashMap<&str, u64> = HashMap::new();
     for task in &inventory.tasks_on_managers {
@@ -42,6 +42,7 @@ pub fn managers(inventory: &Inventory) -> Vec<Finding> {
             *least = difference.min(*least);
         }
     }
+
     let (mut apart, mut unknown) = (Vec::new(), Vec::new());
     for node in members(&inventory.nodes).filter(|node| !is_skep(node)) {
         match differences.get(node.id.as_str()) {
@@ -50,6 +51,7 @@ pub fn managers(inventory: &Inventory) -> Vec<Finding> {
             None => unknown.push(node),
         }
     }
+
     let mut found = Vec::new();
     let most = apart.iter().map(|(_, difference)| *difference).max();
     if let Some(severity) = most.and_then(severity) {
@@ -84,7 +86,8 @@ fn unchecked(nodes: &[&Node]) -> Finding {
         .objects(objects::nodes(nodes))
 }
 
-/// What the leader wrote lies in the past, unless this machine's clock is slow.
+/// Reports whether this machine's clock is slow, which is so if the leader's timestamps lie in its
+/// future.
 pub fn this_machine(inventory: &Inventory) -> Vec<Finding> {
     let written = inventory.nodes.iter().filter_map(|node| node.meta.as_ref()?.updated_at);
     let Some(last) = written.map(|time| time.seconds).max() else { return Vec::new() };

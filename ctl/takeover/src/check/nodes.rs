@@ -54,7 +54,7 @@ pub fn down(inventory: &Inventory) -> Vec<Finding> {
     ]
 }
 
-/// Engines older than those that Skep is tested with.
+/// Reports engines older than those that Skep is tested with.
 pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
     const ID: Id = Id::EngineVersion;
     let (mut old, mut unknown) = (Vec::new(), Vec::new());
@@ -65,6 +65,7 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
             None => unknown.push(node),
         }
     }
+
     let finding = |nodes: &[&Node], severity, title, what: &str, advice: &str| {
         let what = format!("{} {what}: {}", counted(nodes.len(), "node"), names(nodes));
         let finding = Finding::new(ID, severity, title, what).advice(Risk::StopsTasks, advice);
@@ -84,6 +85,7 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
         "with an unknown Docker Engine version",
         "Make sure that these engines have version 20.10 or later: docker version",
     );
+
     old.into_iter().chain(unknown).collect()
 }
 

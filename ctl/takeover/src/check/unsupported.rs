@@ -1,4 +1,5 @@
-//! What stock managers do and Skep does not: docs/reference/swarmkit.md, "Not there yet".
+//! Checks for features of stock managers that Skep lacks; see "Not there yet" in
+//! docs/reference/swarmkit.md.
 
 use skep_ca::JoinToken;
 use skep_ctl_base::objects::Stored as _;

@@ -127,10 +127,10 @@ fn the_way_back_from_the_middle_keeps_who_is_a_manager() {
     assert_eq!(way(view, undo_to(&["m1", "m2", "m3"])), expected);
 }
 
-/// What happens next in a swarm of two stock and two Skep managers, led by `s1`, when something is
-/// amiss.
+/// Each case disturbs a swarm of two stock and two Skep managers, led by `s1`, and gives the step
+/// that must come next.
 #[test]
-fn what_is_amiss_decides_what_comes_next() {
+fn the_next_step_depends_on_what_is_wrong() {
     type Amiss = fn(&mut SwarmView, &mut Goal);
     fn lead(view: &mut SwarmView, id: &str) {
         predict(&Step::Lead(id.into()), view, &mut Goal::default());
@@ -138,6 +138,7 @@ fn what_is_amiss_decides_what_comes_next() {
     fn member(view: &mut SwarmView, at: usize) -> &mut Member {
         view.nodes[at].member.as_mut().unwrap()
     }
+
     let table: [(&str, Amiss, Step); 11] = [
         ("nothing", |_, _| {}, Step::Demote("m1".into())),
         (
@@ -200,6 +201,7 @@ fn what_is_amiss_decides_what_comes_next() {
             Step::Demote("m1".into()),
         ),
     ];
+
     for (amiss, change, expected) in table {
         let (mut view, mut goal) = (swarm(2, 2), takeover_by(2));
         lead(&mut view, "s1");

@@ -1,6 +1,6 @@
-//! What the containers on the managers' machines need before an engine is demoted: the manager
-//! role, and a socket that answers swarm calls. Both come from a paired Skep manager. And whether
-//! the demotion has ended in the engine itself.
+//! Checks that the containers on the managers' machines keep what they need before an engine is
+//! demoted: the manager role, and a socket that answers swarm calls. Both come from a paired Skep
+//! manager. Also checks whether the engine itself has completed its demotion.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +45,7 @@ impl Runner {
         Ok(())
     }
 
-    /// What has to happen before the next stock manager is demoted; `None` if nothing.
+    /// Returns the obstacle to demoting the next stock manager, if there is one.
     pub(super) async fn demotion_obstacle(&self) -> Result<Option<String>, Failure> {
         let connection = &self.session.connection;
         let reports = self.manager_reports().await?;
@@ -58,8 +58,8 @@ impl Runner {
         Ok(of_daemon.or_else(|| service_obstacle(&inventory, allows)).map(|text| one_line(&text)))
     }
 
-    /// What has to happen before the takeover ends; `None` if nothing. The swarm lists a demoted
-    /// engine as a ready worker while it still stops its manager, and has no session.
+    /// Returns the obstacle to ending the takeover, if there is one. The swarm lists a demoted
+    /// engine as a ready worker while that is still stopping its manager, and has no session.
     pub(super) async fn finish_obstacle(
         &self,
         view: &SwarmView,
@@ -106,7 +106,8 @@ fn uses_socket(service: &Service) -> bool {
     service.task_spec().is_some_and(mounts_docker_socket)
 }
 
-/// What a Skep manager beside a stock manager has not done yet.
+/// Returns the step that a Skep manager on the machine of a stock manager has not completed yet:
+/// reporting, pairing, or replacing the socket in containers.
 fn daemon_obstacle(
     inventory: &Inventory,
     manager: &DiagnosisManager,
@@ -118,6 +119,7 @@ fn daemon_obstacle(
         engine.id != manager.node_id && (is_paired(engine) || engine.name() == name)
     };
     let engine = inventory.stock_managers().find(is_beside)?;
+
     let Some(report) = &manager.report else {
         return is_paired(engine).then(|| format!("wait for a report of skepd on {name}"));
     };
@@ -127,6 +129,7 @@ fn daemon_obstacle(
         );
         return (!report.engine_problem.is_empty()).then_some(wait);
     }
+
     let mount = report
         .socket_mounts
         .iter()
@@ -148,6 +151,7 @@ fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<St
     if let Some(plugin) = first_plugin(inventory).filter(|_| !has_paired_manager) {
         return Some(format!("no skepd could call plugin {plugin}; start them with --engine"));
     }
+
     inventory.unpaired_managers().find_map(|node| {
         let tasks = inventory
             .tasks_on_managers
@@ -159,6 +163,7 @@ fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<St
         let stopped: Vec<&str> = stopped.map(|service| service.name()).collect();
         let cut_off = inventory.services.iter().filter(|s| here.contains(s.id()) && uses_socket(s));
         let cut_off: Vec<&str> = cut_off.map(|service| service.name()).collect();
+
         let why = if !stopped.is_empty() {
             format!(
                 "{} would lose the manager role there; 'skep takeover check' has an alternative",

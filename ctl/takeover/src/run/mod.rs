@@ -60,13 +60,14 @@ pub struct Runner {
     pub options: Options,
     pub bounds: Bounds,
     pub join_options: JoinOptions,
-    /// What is to be reached, as far as the command line says.
+    /// The goal, as far as the command line gives it.
     pub wanted: Wanted,
     /// The change that was made last, so that it is not asked for again while its effect is not
     /// seen.
     performed: Option<Step>,
     progress_timeout: ProgressTimeout,
-    /// What is said once: containers that ended by themselves, and what to type.
+    /// The lines that were already printed, and are not repeated: containers that ended by
+    /// themselves, and commands to type.
     told: BTreeSet<String>,
 }
 
@@ -243,7 +244,8 @@ impl Runner {
         }
     }
 
-    /// Compares containers and objects with the baseline. Says whether that was possible.
+    /// Compares containers and objects with the baseline. Returns whether the swarm could be read,
+    /// and fails if anything differs.
     async fn compare(&mut self, log: &Log) -> Result<bool, Failure> {
         let now = match SwarmState::take(&self.session.connection).await {
             Ok(now) => now,
@@ -252,6 +254,7 @@ impl Runner {
                 return Ok(false);
             }
         };
+
         let found = compare(&log.record.baseline, &now);
         let output = &mut self.session.output;
         for line in found.ended {
@@ -259,6 +262,7 @@ impl Runner {
                 output.line(format!("  note: {}", one_line(&line)))?;
             }
         }
+
         if found.different.is_empty() {
             let running = match found.running {
                 1 => "1 container still running".to_owned(),
@@ -267,6 +271,7 @@ impl Runner {
             output.line(format!("  {running}; all objects unchanged."))?;
             return Ok(true);
         }
+
         for line in &found.different {
             output.line(format!("  changed: {}", one_line(line)))?;
         }
@@ -399,6 +404,7 @@ impl Runner {
         if file.remove_backup()? {
             output.line("The unsealed backup from before the takeover is deleted.")?;
         }
+
         if record.goal.direction == Direction::Takeover {
             file.update(|| record.clone(), |record| record.phase = Phase::Finish)?;
             let managers = view.managers(Kind::Skep).count();
@@ -410,6 +416,8 @@ impl Runner {
                 "Done: all managers are Skep managers. To revert at any time, run 'skep takeover undo'.",
             );
         }
+
+        // After an undo, this skepd's node is still listed, and the engine has to remove it.
         let removed = match &self.join_options.docker_socket {
             Some(socket) => engine::remove_node(socket, &record.own).await,
             None => {

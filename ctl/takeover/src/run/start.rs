@@ -193,9 +193,11 @@ impl Runner {
                 Err(failure) => self.handle_failure(&failure).await?,
             }
         };
+
         if let Some(conflict) = conflict {
             return Err(Failure::Invalid(conflict));
         }
+
         let runs_there = |service: &str| {
             let mut of_service = tasks.iter().filter(|task| task.service_id == service);
             of_service.any(|task| task.desired_state() <= TaskState::Running)
@@ -205,6 +207,7 @@ impl Runner {
         if moved.is_empty() {
             return Ok(());
         }
+
         for removal in &moved {
             self.session.output.line(format!(
                 "blocks     {} is constrained to workers, and would leave nodes that become managers; remove the constraint:",
@@ -279,7 +282,7 @@ impl Runner {
         }
         record.goal = goal;
         if view.local == Local::Manager {
-            // It has another one after it joined afresh.
+            // The node has a new ID if it has joined again.
             record.own.clone_from(&view.own);
         }
         if fresh && view.local == Local::Manager {
@@ -310,7 +313,7 @@ impl Runner {
         }
         match view.local {
             Local::Manager => {}
-            // It was demoted by this undo, and only has to leave.
+            // This undo has demoted the node, which now only has to leave.
             _ if record.is_some() && !turns => return Ok(goal),
             _ => {
                 let text = "this skepd is not a manager; run the command on a Skep manager";

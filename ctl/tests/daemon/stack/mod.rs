@@ -30,7 +30,7 @@ services:
   back: {image: $LAST, deploy: *deploy}
 ";
 
-/// What runs, as `NAME IMAGE` lines.
+/// A command that lists the running tasks, as `NAME IMAGE` lines.
 const RUNNING: &str =
     "skep stack ps --filter desired-state=running --format '{{.Name}} {{.Image}}' shop";
 
@@ -104,7 +104,7 @@ secrets: {key: {environment: KEY}}
         assert!(at("running") < at("shutdown"), "{states}");
     }
 
-    // The same content again is the object from before.
+    // Deploying the first content again reuses the earlier secret.
     let back = succeeds(&daemon, "KEY=first skep stack deploy --quiet -c compose.yaml shop");
     assert_eq!(back, "Updating service shop_one\nUpdating service shop_two\n");
 }
@@ -140,7 +140,7 @@ secrets: {key: {file: ./key}}
     assert_eq!(updated, "Updating service shop_web\n");
     let tasks = "skep stack ps -f desired-state=running --format '{{.Image}}' shop";
     assert_eq!(succeeds(&daemon, tasks), "app:2\napp:2\n");
-    // What Docker had deployed is remembered.
+    // A rollback can return to the state that Docker had deployed.
     succeeds(&daemon, "skep stack rollback --quiet shop");
     assert_eq!(succeeds(&daemon, tasks), "app:1\napp:1\n");
     succeeds(&daemon, &format!("VERSION=3 {docker} deploy --detach=true -c compose.yaml shop"));

@@ -193,6 +193,7 @@ fn a_pipeline_takes_over_a_stack_with_canaries_and_a_sticky_volume() {
             "networks:\n  proxy: { external: true }",
         ),
     );
+
     check(
         &daemon,
         &[

@@ -20,7 +20,7 @@ use super::world::{
     Client, MARKER, Objects, REGISTRY_AUTH, World, annotations, container, plain_service, task,
 };
 
-/// What the refusal says, and the change of a plain spec.
+/// The expected text of a refusal, and the change to a plain spec that causes it.
 type Row = (&'static str, fn(&mut ServiceSpec, &Foreign));
 
 /// The other stack, and networks of neither.
@@ -240,6 +240,7 @@ impl Scene {
     async fn start() -> Scene {
         let world = World::start(3).await;
         let (other, mut control) = (world.objects("other").await, world.control());
+
         let spec =
             Some(NetworkSpec { annotations: annotations("", "shared"), ..Default::default() });
         let shared = control
@@ -261,11 +262,13 @@ impl Scene {
             .network
             .unwrap()
             .id;
+
         let mut neighbour = plain_service("other", &format!("other_{MARKER}_api"));
         attach(&mut neighbour, &shared, "api");
         publish(&mut neighbour, 8080);
         create(&world.root(), &neighbour).await.unwrap();
         create(&world.root(), &plain_service("own_too", "own_too_db")).await.unwrap();
+
         let follower = (world.cluster.leader().await.unwrap() + 1) % 3;
         let deployer = Client::new(
             world.cluster.managers[follower].addr(),
@@ -273,6 +276,7 @@ impl Scene {
         )
         .grpc()
         .await;
+
         let scene = Scene { world, deployer, foreign: Foreign { other, host, shared } };
         scene.allow("network=shared bind=/srv/own host=own.example.org port=8080").await;
         scene

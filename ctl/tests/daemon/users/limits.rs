@@ -65,6 +65,7 @@ fn a_withdrawn_exception_starts_no_more_tasks_of_users() {
         .replace(" -d ", " ");
     let explained =
         "timeout 60 sh -c 'until skep service explain shop_x | grep withdrawn; do :; done'";
+
     check(
         &with_users(),
         &[

@@ -217,7 +217,7 @@ pub(super) async fn messages(
 ) -> (Vec<Vec<u8>>, bool) {
     match method.name() {
         "PlanDeployment" | "SubmitDeployment" | "CreateOneOffOfRelease" => {
-            // It is allowed, and invalid, so that nothing is deployed.
+            // The request is authorized but invalid, so that nothing is deployed.
             let service = skep::StackService {
                 spec: Some(plain_service(objects.stack, &format!("{}_in valid", objects.stack))),
                 ..Default::default()
@@ -315,6 +315,7 @@ async fn every_rpc_is_allowed_to_exactly_its_roles() {
     let callers = callers(&world).await;
     let mut stacks = [world.objects("own").await, world.objects("other").await];
     let pool = DescriptorPool::decode(skep_proto::DESCRIPTOR_SET).unwrap();
+
     let (mut calls, mut wrong) = (0, Vec::new());
     for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
         let (service, name) = (method.parent_service().name(), method.name());
@@ -331,6 +332,7 @@ async fn every_rpc_is_allowed_to_exactly_its_roles() {
                 Some((role, _)) => caller.has(*role) && !is_foreign,
                 None => caller.has(Role::Admin),
             };
+
             let (code, answer) = call(&caller.channel, &method, messages).await;
             let what =
                 format!("{service}/{name} by {} in stack {}", caller.name, stacks[stack].stack);
@@ -344,12 +346,15 @@ async fn every_rpc_is_allowed_to_exactly_its_roles() {
                 wrong.push(format!("{what}: {code:?} {}", String::from_utf8_lossy(&answer)));
             }
             assert_nothing_leaks(&answer, caller.role, &what);
+
+            // Recreate the objects after a successful removal.
             if code == Code::Ok && name.starts_with("Remove") {
                 stacks[stack] = world.objects(stacks[stack].stack).await;
             }
             calls += 1;
         }
     }
+
     assert!(
         wrong.is_empty() && calls > 4_000,
         "{} of {calls} calls:\n{}",
@@ -411,6 +416,7 @@ async fn every_route_is_allowed_to_exactly_its_roles() {
     let world = World::start(3).await;
     let callers = callers(&world).await;
     let mut stacks = [world.objects("own").await, world.objects("other").await];
+
     let mut wrong = Vec::new();
     for (method, pattern, permission) in ROUTES
         .iter()
@@ -421,11 +427,13 @@ async fn every_route_is_allowed_to_exactly_its_roles() {
             let (path, body, is_named) =
                 route_request(method, pattern, &stacks[stack], caller).await;
             let is_foreign = is_named && stack == 1 && !caller.has(Role::Admin);
+
             let response = caller.client.http(method, &path, body).await;
             let status = response.status().as_u16();
             let is_stream = status == 200 && (pattern == "/events" || pattern.ends_with("/logs"));
             let answer =
                 if is_stream { Bytes::new() } else { response.collect().await.unwrap().to_bytes() };
+
             let what =
                 format!("{method} {pattern} by {} in stack {}", caller.name, stacks[stack].stack);
             let is_refused = [401, 403, 429].contains(&status) || status == 404 && is_named;
@@ -433,10 +441,13 @@ async fn every_route_is_allowed_to_exactly_its_roles() {
                 wrong.push(format!("{what}: {status} {}", String::from_utf8_lossy(&answer)));
             }
             assert_nothing_leaks(&answer, caller.role, &what);
+
+            // Recreate the objects after a successful removal.
             if method == "DELETE" && status < 300 {
                 stacks[stack] = world.objects(stacks[stack].stack).await;
             }
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

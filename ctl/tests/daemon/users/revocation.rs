@@ -19,6 +19,7 @@ services:
     daemon.write("shop.yml", stack);
     let credential =
         r#"$(skep user inspect deployer | sed -n 's/.*"ID". "\(.*\)",/\1/p' | tail -n1)"#;
+
     for revoke in [
         "revoke deployer deployer --stack shop",
         &format!("revoke deployer --credential {credential}"),

@@ -42,7 +42,7 @@ pub struct World {
 #[derive(Clone)]
 pub struct Objects {
     pub stack: &'static str,
-    /// Of all but the task.
+    /// The name of all these objects except the task.
     pub name: String,
     pub service: String,
     pub task: String,

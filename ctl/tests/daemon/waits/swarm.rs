@@ -31,7 +31,7 @@ use tonic::transport::Channel;
 
 use crate::daemon::skepd::programs;
 
-/// What the workers send for the content of any volume.
+/// The content that the workers send for any volume.
 pub const ARCHIVE: &str = "archive";
 /// Only detects a hang.
 const HANG_TIMEOUT: Duration = Duration::from_secs(150);
@@ -251,7 +251,7 @@ impl Script {
 
 impl Drop for Script {
     fn drop(&mut self) {
-        // It has usually exited already.
+        // The shell has usually exited already.
         let _ = self.shell.kill();
         let _ = self.shell.wait();
     }

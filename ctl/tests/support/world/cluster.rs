@@ -32,8 +32,10 @@ pub fn update_cluster(
     let checked = world.check_version(&mut meta, request.cluster_version);
     world.cluster.meta = meta;
     checked?;
+
     let spec = request.spec.unwrap_or_default();
     let old = world.cluster.spec.replace(spec.clone()).unwrap_or_default();
+
     let rotation = request.rotation.unwrap_or_default();
     let ca = world.cluster.root_ca.as_mut().unwrap();
     if rotation.worker_join_token {
@@ -48,9 +50,11 @@ pub fn update_cluster(
         world.keys.unlock_key.push_str("SWMKEY-1-new");
     }
     ca.join_tokens = Some(tokens(&world.keys));
+
     let turns = |spec: &ClusterSpec| spec.ca_config.as_ref().map_or(0, |c| c.force_rotate);
     if turns(&spec) != turns(&old) {
         ca.root_rotation = Some(RootRotation::default());
     }
+
     Ok(UpdateClusterResponse { cluster: Some(world.cluster.clone()) })
 }

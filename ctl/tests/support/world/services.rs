@@ -55,6 +55,7 @@ pub fn update_service(
     let checked = world.check_version(&mut meta, request.service_version);
     world.services[place].meta = meta;
     checked?;
+
     let service = &mut world.services[place];
     if request.rollback() == update_service_request::Rollback::Previous {
         if service.previous_spec.is_none() {
@@ -73,6 +74,7 @@ pub fn update_service(
         service.update_status = None;
     }
     service.spec_version = request.service_version;
+
     let reply = UpdateServiceResponse { service: Some(service.clone()) };
     world.run_tasks(&request.service_id);
     if let Some(status) = world.next_update_ends_as.take() {

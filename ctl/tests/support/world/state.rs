@@ -97,11 +97,13 @@ impl World {
             certificate_not_after: 1_800_000_000,
             ..GetStatusResponse::default()
         };
+
         world.keys = GetKeysResponse {
             worker_join_token: "SWMTKN-1-worker".into(),
             manager_join_token: "SWMTKN-1-manager".into(),
             unlock_key: String::new(),
         };
+
         world.cluster = Cluster {
             id: "cluster1".into(),
             meta: meta(10),
@@ -121,6 +123,7 @@ impl World {
             vxlanudp_port: 4789,
             ..Cluster::default()
         };
+
         world.nodes.push(manager("node1", "m1", true));
         world
     }

@@ -93,7 +93,7 @@ impl ComposeCommand {
     }
 }
 
-/// What `docker compose config` prints.
+/// The parsed output of `docker compose config`.
 #[derive(PartialEq)]
 pub struct Config(pub Value);
 

@@ -250,7 +250,7 @@ impl Copies {
         if !keeps_old {
             fs::remove_dir_all(&old_folder)?;
         } else if !has_old {
-            // It stays if it has the files of other paths.
+            // This fails, as intended, if the folder holds the old files of other paths.
             let _ = fs::remove_dir(&old_folder);
         }
         Ok((has_old && keeps_old).then_some(old))
@@ -283,7 +283,7 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        // What is left only takes space, and the next command removes it.
+        // Leftovers only take space, and the next command removes them.
         let _ = fs::remove_dir_all(&self.0);
     }
 }

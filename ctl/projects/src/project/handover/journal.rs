@@ -1,5 +1,5 @@
-//! What a move has changed before it was interrupted, so that a second command can continue or undo
-//! it. A journal is a label of an empty volume, which exists only during the move.
+//! Records the changes that a move has made, so that a second command can continue or undo it after
+//! an interruption. A journal is a label of an empty volume, which exists only during the move.
 
 use std::collections::BTreeMap;
 

@@ -164,7 +164,8 @@ fn failure(write: &Write, status: Status) -> Failure {
 }
 
 /// Finds out whether a secret without a fingerprint has the data of the file, and fills in data
-/// that compares accordingly. Managers give no data away, but accept an update only with the same.
+/// that compares accordingly. Managers never return a secret's data, but they accept an update only
+/// if its data is unchanged.
 async fn compare_secret(
     connection: &Connection,
     secret: &mut Secret,
@@ -177,6 +178,7 @@ async fn compare_secret(
     let is_known =
         stored.payload.driver.is_some() || stored.payload.labels.contains_key(FINGERPRINT_LABEL);
     let Some(wanted) = of_file.iter().find(is_named).filter(|_| !is_known) else { return Ok(()) };
+
     let data = match payloads::update(
         connection,
         &stored,
@@ -196,6 +198,7 @@ async fn compare_secret(
             return Err(Failure::call(format!("compare secret {}", stored.payload.name))(status));
         }
     };
+
     secret.spec.get_or_insert_default().data = data;
     Ok(())
 }

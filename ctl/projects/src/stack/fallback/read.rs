@@ -111,7 +111,7 @@ async fn tasks_of_removed_services(
     Ok(tasks)
 }
 
-/// What the history of a stack is read from.
+/// Fetches the objects from which the history of a stack is read.
 pub async fn history(connection: &Connection, stack: &str) -> Result<Tables, Failure> {
     let mut objects = StoreSnapshot {
         resources: resources::<Deployment>(connection, stack).await?,

@@ -51,6 +51,7 @@ async fn send_resource(connection: &Connection, write: &skep_records::Write) -> 
     let resource = write.resource().clone();
     match write {
         skep_records::Write::Create(_) => {
+            // The kind of a resource must be registered as an extension first.
             let Extension { annotations, description, .. } =
                 skep_records::extension(&resource.kind);
             let registered = control
@@ -63,6 +64,7 @@ async fn send_resource(connection: &Connection, write: &skep_records::Write) -> 
             {
                 return Err(status);
             }
+
             let request = CreateResourceRequest {
                 annotations: resource.annotations,
                 kind: resource.kind,

@@ -25,7 +25,7 @@ const SLOW_START: Duration = Duration::from_secs(5);
 /// The lease covers a removal that fails, so the command does not wait long for it.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the task of `skep run` is made from.
+/// The service or release from which the task of `skep run` is built.
 pub struct Origin {
     /// The service. With a `release`, it has the spec of that release, and no ID.
     pub service: Service,
@@ -153,6 +153,7 @@ impl<'c> Job<'c> {
             };
             let Some(task) = task else { return Ok(Progress::Streaming) };
             version = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
+
             let error = status_error(&task);
             let is_slow = began.elapsed() >= SLOW_START;
             Ok(if is_done(&task) {
@@ -167,6 +168,7 @@ impl<'c> Job<'c> {
                 Progress::Streaming
             })
         };
+
         Wait::new(None, false).poll(poll).await.map_err(|stop| match stop {
             Stop::Failed(failure) => failure,
             Stop::Interrupted | Stop::TimedOut(_) => Failure::Paused("interrupted".into()),

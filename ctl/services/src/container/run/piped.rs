@@ -68,6 +68,8 @@ pub async fn run(
         let error = one_line(status_error(&task));
         return Ok(Outcome::Impossible(format!("the task could not run /bin/sh: {error}")));
     }
+
+    // The command line depends on the image's entrypoint and command.
     let (connection, backend) = (job.connection, job.connection.backend());
     let container = find(connection, &task.id).await?.container;
     let query = IMAGE_COMMAND_QUERY.to_owned();
@@ -76,6 +78,7 @@ pub async fn run(
         Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
         Err(status) => return Ok(Outcome::Impossible(one_line(status.message()))),
     };
+
     let spec = service.task_spec().and_then(|task| task.container()).cloned().unwrap_or_default();
     let exec = ExecOptions {
         command: command_line(options, &spec, &image),
@@ -84,6 +87,7 @@ pub async fn run(
         attach_stderr: true,
         ..Default::default()
     };
+
     let command = Command::create(&backend, &container, &exec).await?;
     tokio::select! {
         code = command.run(printer, None) => code.map(Outcome::Exited),
@@ -91,7 +95,8 @@ pub async fn run(
     }
 }
 
-/// What the container would run. An entrypoint that replaces another one drops its arguments.
+/// Returns the command line that the container would run. An entrypoint that replaces another one
+/// drops that one's arguments.
 fn command_line(options: &OneOffOptions, spec: &ContainerSpec, image: &Value) -> Vec<String> {
     let words = |field: &str| serde_json::from_value(image[field].clone()).unwrap_or_default();
     let (entrypoint, arguments): (Vec<String>, Vec<String>) = match &options.entrypoint {

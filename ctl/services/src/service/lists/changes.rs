@@ -182,7 +182,7 @@ impl ListChanges {
         }
         let ports = &mut endpoint.get_or_insert_with(EndpointSpec::default).ports;
         ports.retain(|port| !self.publish.remove.iter().any(|key| key.names(port)));
-        // The same container port published in the same way moves to its new number.
+        // An added port replaces one with the same target, protocol, mode and published port.
         let way = |p: &PortConfig| (p.target_port, p.protocol, p.publish_mode, p.published_port);
         let mut places: HashMap<_, usize> =
             ports.iter().enumerate().rev().map(|(at, port)| (way(port), at)).collect();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, hash_map::Entry};
 
 use skep_ctl_base::input::pairs;
 
-/// What is added to a list, and the keys of what is removed.
+/// The items to add to a list, and the keys of those to remove.
 #[derive(Debug)]
 pub struct Change<T, R = String> {
     pub add: Vec<T>,
@@ -32,7 +32,7 @@ impl<T: Clone> Change<T> {
     pub fn apply(&self, list: &mut Vec<T>, key: impl Fn(&T) -> String) {
         let removed: HashSet<&String> = self.remove.iter().collect();
         list.retain(|item| !removed.contains(&key(item)));
-        // Of values that share a key already, the first is replaced.
+        // If several items already share a key, the first one is replaced.
         let mut places: HashMap<String, usize> =
             list.iter().enumerate().rev().map(|(at, item)| (key(item), at)).collect();
         for added in &self.add {

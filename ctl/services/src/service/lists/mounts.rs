@@ -13,13 +13,14 @@ use skep_proto::swarmkit::{
 
 use super::super::parse::{Field, is_absolute, key_values};
 
-/// A mount from its text.
+/// Parses and validates the value of a mount option.
 pub fn mount(text: &str) -> Result<Mount, InvalidValue> {
     let mut parsed = Mount { r#type: Type::Volume.into(), ..Mount::default() };
     for field in key_values(text)? {
         set(&mut parsed, &field)
             .map_err(|why| InvalidValue::new(format!("'{}': {why}", field.text())))?;
     }
+
     let kind = parsed.r#type();
     let foreign = |there: bool, of: Type| there && kind != of;
     if foreign(parsed.bind_options.is_some(), Type::Bind)
@@ -28,6 +29,7 @@ pub fn mount(text: &str) -> Result<Mount, InvalidValue> {
     {
         return Err(InvalidValue::new("some options do not match the type of the mount"));
     }
+
     let bind = parsed.bind_options.unwrap_or_default();
     if (bind.readonlynonrecursive || bind.readonlyforcerecursive) && !parsed.readonly {
         return Err(InvalidValue::new(
@@ -39,6 +41,7 @@ pub fn mount(text: &str) -> Result<Mount, InvalidValue> {
             "bind-recursive=readonly requires bind-propagation=rprivate",
         ));
     }
+
     match (kind, parsed.source.as_str()) {
         _ if parsed.target.is_empty() => return Err(InvalidValue::new("missing target=PATH")),
         (Type::Bind, "") => return Err(InvalidValue::new("missing source=PATH of the bind mount")),

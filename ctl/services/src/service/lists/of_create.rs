@@ -89,7 +89,7 @@ pub struct CreateLists {
 impl CreateLists {
     /// The changes that the options ask for, including the contents of the files that they name.
     pub(crate) fn lists(&self) -> Result<ListChanges, Failure> {
-        // What is named on the command line replaces what a file says.
+        // Variables on the command line override those from files.
         let mut env = env::in_files(&self.env_file)?;
         env.extend(self.env.iter().cloned());
         Ok(ListChanges {

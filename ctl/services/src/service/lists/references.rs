@@ -33,12 +33,14 @@ pub struct FileReference {
     pub ambiguous_mode: Option<String>,
 }
 
-/// What a container gets, from its text: a name alone, or `source=…,target=…,uid=…,gid=…,mode=…`.
+/// Parses a reference to a secret or config: only a name, or
+/// `source=…,target=…,uid=…,gid=…,mode=…`.
 pub fn file_reference(text: &str) -> Result<FileReference, InvalidValue> {
     let mut source = String::new();
     let mut ambiguous_mode = None;
     let mut file =
         FileTarget { uid: "0".into(), gid: "0".into(), mode: 0o444, ..FileTarget::default() };
+
     if !text.contains(['=', ',']) {
         source = text.trim().to_owned();
     } else {
@@ -68,6 +70,7 @@ pub fn file_reference(text: &str) -> Result<FileReference, InvalidValue> {
             }
         }
     }
+
     if source.is_empty() {
         return Err(InvalidValue::new("missing source=NAME"));
     }

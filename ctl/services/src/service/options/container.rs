@@ -82,7 +82,7 @@ impl ContainerOptions {
         }
     }
 
-    /// Writes what was given into `container`.
+    /// Writes the options that were given into `container`.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) {
         let set = |field: &mut String, given: &Option<String>| {
             if let Some(given) = given {
@@ -93,6 +93,7 @@ impl ContainerOptions {
         set(&mut container.stop_signal, &self.stop_signal);
         set(&mut container.user, &self.user);
         set(&mut container.dir, &self.workdir);
+
         if let Some(CommandLine(words)) = &self.entrypoint {
             container.command = words.iter().filter(|word| !word.is_empty()).cloned().collect();
         }
@@ -107,6 +108,7 @@ impl ContainerOptions {
                 Isolation::Hyperv => WireIsolation::Hyperv,
             });
         }
+
         container.init = self.init.or(container.init);
         container.read_only = self.read_only.unwrap_or(container.read_only);
         container.tty = self.tty.unwrap_or(container.tty);

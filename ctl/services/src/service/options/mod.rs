@@ -27,7 +27,7 @@ use skep_ctl_base::errors::Failure;
 /// The options of a service's spec that hold one value each.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    // What has no heading in the help comes first: a heading holds until the next one.
+    // Options without a help heading come first, because a heading applies until the next one.
     #[command(flatten)]
     pub mode: ModeOptions,
     /// Endpoint mode: one virtual IP address (vip), or the addresses of the tasks (dnsrr)

@@ -190,7 +190,7 @@ fn run_helper(program: &str, registry: &str) -> Result<Zeroizing<String>, Creden
         let _ = sender.send(output);
     });
     let output = receiver.recv_timeout(HELPER_TIMEOUT);
-    // It has usually exited already.
+    // The helper has usually exited already.
     let _ = child.kill().and_then(|()| child.wait());
     output.map_err(|_| CredentialsError::HelperTimedOut { program: program.to_owned() })
 }

@@ -24,7 +24,7 @@ const REGISTRIES_MAX: usize = 32;
 /// Maximum number of concurrent lookups in one registry.
 const LOOKUPS_MAX: usize = 8;
 
-/// What Docker's CLI writes into a spec for an image.
+/// The digest and platforms that Docker's CLI writes into a spec for an image.
 #[derive(Clone)]
 pub struct Pinned {
     /// The image with its digest.
@@ -55,7 +55,7 @@ pub type Lookup = Result<Pinned, LookupError>;
 
 /// For whom images are looked up.
 pub enum Requester {
-    /// Who has started this process, or an administrator.
+    /// The local user or an administrator, who may reach any registry.
     Owner,
     /// A user of the dashboard, who reaches only these local registries.
     User { local_registries: Vec<String> },
@@ -71,7 +71,7 @@ impl Requester {
     }
 }
 
-/// What a registry is asked about an image.
+/// A piece of information that can be requested from a registry about an image.
 trait Answer: Sized + Send {
     fn ask(
         registry: &Registry,
@@ -213,11 +213,15 @@ async fn in_registry<T: Answer>(
             Registry::of(first).with_local_only_if(local_registries)
         }
     };
+
+    // Reading the credentials may run a helper program, which blocks.
     let first_name = (*first_name).to_owned();
     let auth = tokio::task::spawn_blocking(move || saved.map_or(Ok(None), |s| s.auth(&first_name)));
     let auth = auth.await.unwrap_or_else(|error| Err(CredentialsError::Interrupted(error.into())));
     let header = auth.as_ref().ok().and_then(Option::as_ref);
     let credentials = header.and_then(|header| skep_registry::Credentials::read(header));
+
+    // Once the registry is found unreachable, the remaining lookups fail at once.
     let unreachable = OnceLock::<LookupError>::new();
     let (registry, auth, credentials, unreachable) = (&registry, &auth, &credentials, &unreachable);
     let lookups = Vec::from_iter(images.iter().map(|(name, image)| async move {
@@ -237,6 +241,7 @@ async fn in_registry<T: Answer>(
         };
         ((*name).to_owned(), lookup)
     }));
+
     stream::iter(lookups).buffer_unordered(LOOKUPS_MAX).collect().await
 }
 

@@ -15,7 +15,8 @@ use skep_proto::skep::{Backup, ReadBackupRequest, backup::Kind};
 use super::Restore;
 use crate::volume::destination::Destination;
 
-/// The backup that the options choose, if it is a dump. The leader reports all other mistakes.
+/// Returns the backup that the options select, if it is a dump. The leader reports all other
+/// mistakes.
 pub async fn find(connection: &Connection, options: &Restore) -> Result<Option<Backup>, Failure> {
     let [volume] = options.volumes.as_slice() else { return Ok(None) };
     let id = options.id.as_deref().unwrap_or_default().to_ascii_lowercase();
@@ -23,9 +24,11 @@ pub async fn find(connection: &Connection, options: &Restore) -> Result<Option<B
     backups.retain(|backup| {
         backup.id.starts_with(&id) && options.slot.is_none_or(|slot| slot == backup.slot)
     });
+
     let is_meant =
         |backup: &&Backup| backup.kind() == Kind::Dump && (!backup.is_foreign || !id.is_empty());
     let Some(newest) = backups.first().filter(is_meant) else { return Ok(None) };
+
     if let Some(other) = backups
         .iter()
         .filter(|other| other.created_at > newest.created_at)
@@ -37,6 +40,8 @@ pub async fn find(connection: &Connection, options: &Restore) -> Result<Option<B
             other.short_id()
         ));
     }
+
+    // Refuse an ambiguous choice.
     let why = if !id.is_empty() && backups.len() > 1 {
         format!("several backups have an ID that begins with {id}; give more digits")
     } else if backups.iter().any(|backup| backup.slot != newest.slot) {

@@ -30,6 +30,7 @@ pub async fn restore(session: &mut Session, options: &Restore) -> Result<(), Fai
             reply.map_err(Failure::call(doing))?.into_inner();
         let (mut operation, restored) =
             (operation.unwrap_or_default(), restored.unwrap_or_default());
+
         let verb = if options.dry_run {
             "would be restored"
         } else if options.wait.is_detached() {

@@ -107,6 +107,7 @@ impl Restore {
         if self.volumes.len() > 1 && self.option_for_backups().is_some() {
             return Err(Failure::Usage("--slot, --as and --output need one volume".into()));
         }
+
         if let Some(reason) = self.why_kept_data(&session.connection).await? {
             if let Some(option) = self.option_for_backups() {
                 return Err(Failure::Invalid(format!("{option} is for backups, but {reason}")));
@@ -116,6 +117,7 @@ impl Restore {
             }
             return kept_data::restore(&mut session, self).await;
         }
+
         if self.fills_volume() {
             if self.output.is_some() {
                 return Err(Failure::Usage(
@@ -125,6 +127,9 @@ impl Restore {
             }
             return backups::restore(&mut session, self).await;
         }
+
+        // Without options that fill a volume, a dump is written out, and any other backup is
+        // restored.
         match dump::find(&session.connection, self).await? {
             Some(backup) => dump::write(&mut session, self, &backup).await,
             None if self.output.is_some() => Err(Failure::Invalid(one_line(&format!(

@@ -46,7 +46,7 @@ use crate::{
     stack::{list::services, remove::Removal},
 };
 
-/// What the user has said about an adoption.
+/// Whether the user has agreed to an adoption.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Consent {
     Given,

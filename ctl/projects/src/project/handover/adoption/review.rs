@@ -35,7 +35,7 @@ use crate::{
     stack::RolloutOptions,
 };
 
-/// What an adoption would deploy.
+/// The deployment that an adoption would make.
 #[derive(Clone, Copy)]
 pub struct Planned<'p> {
     pub project: &'p ComposeProject,

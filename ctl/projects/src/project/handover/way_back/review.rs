@@ -37,7 +37,7 @@ use crate::project::{
 const REMEDY: &str =
     "name the files and the env files of the last deployment, or first apply these with 'skep up'";
 
-/// What the comparison has found out for the next steps.
+/// The results of the comparison that the next steps need.
 #[derive(Default)]
 pub struct Reviewed {
     pub images: Handover,

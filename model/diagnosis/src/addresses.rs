@@ -4,7 +4,7 @@ use skep_proto::skep::{LostAddress, lost_address::Cure};
 
 use crate::{Action, Remedy, Risk};
 
-/// The cause, as the rest of a sentence that begins with the machine's name.
+/// Describes the lost address, as the rest of a sentence that begins with the machine's name.
 pub fn cause(address: &LostAddress) -> String {
     let LostAddress { lost, present, .. } = address;
     match present.as_str() {

@@ -15,14 +15,15 @@ const LIVES_LEFT_MIN: u32 = 2;
 /// keeps them from it.
 const OVERDUE_PERCENT: u32 = 90;
 
-/// When the swarm's root certificate ends.
+/// Returns when the swarm's root certificate expires. Of several roots, the earliest counts.
 pub fn root_end(cluster: &Cluster) -> Result<SystemTime, CertificateError> {
     let pem = cluster.root_ca.as_ref().map(|root_ca| &*root_ca.ca_cert);
     let roots = Certificate::from_pem(pem.unwrap_or_default())?;
     Ok(roots.iter().map(|root| root.not_after).min().unwrap_or(UNIX_EPOCH))
 }
 
-/// The severity of a root certificate that expires at `ends`, or `None` if that is far enough away.
+/// Returns the severity of a root certificate that expires at `ends`, or `None` if that is far
+/// enough away.
 pub fn root_severity(cluster: &Cluster, ends: SystemTime, now: SystemTime) -> Option<Severity> {
     let spec = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
     let life = spec.and_then(|spec| spec.node_cert_expiry).and_then(|life| life.try_into().ok());
@@ -39,7 +40,7 @@ pub fn root_rotates(cluster: &Cluster) -> bool {
     cluster.root_ca.as_ref().is_some_and(|root_ca| root_ca.root_rotation.is_some())
 }
 
-/// The node's own certificate; its issuers may follow it.
+/// Returns the node's own certificate, without the issuers that may follow it in the chain.
 pub fn of_node(node: &Node) -> Option<Certificate> {
     let chain = Certificate::from_pem(&node.certificate.as_ref()?.certificate).ok()?;
     chain.into_iter().next()

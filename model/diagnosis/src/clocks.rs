@@ -15,7 +15,7 @@ pub const ADVICE: &str = "Synchronize the clocks with NTP.";
 /// The command for that.
 pub const COMMAND: &str = "timedatectl set-ntp true";
 
-/// The severity of a difference between two clocks, or `None` if it is harmless.
+/// Returns the severity of a difference between two clocks, or `None` if it is harmless.
 pub fn severity(difference: Duration) -> Option<Severity> {
     match difference {
         difference if difference >= REFUSED => Some(Severity::Problem),

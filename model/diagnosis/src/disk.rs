@@ -30,7 +30,7 @@ pub struct Space {
     pub free_bytes: u64,
 }
 
-/// The space of the file system that the folder is on, or will be.
+/// Returns the total and free space of the file system that `dir` is on, or will be created on.
 pub fn space(dir: &Path) -> io::Result<Space> {
     let stat = rustix::fs::statvfs(existing(dir))?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
@@ -63,8 +63,8 @@ pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> 
     )
 }
 
-/// How long a small write takes until it is on the disk. The file has no name, so nothing is left
-/// behind. An error also if the file system has no such files.
+/// Measures how long a small write takes to reach the disk. The test file has no name, so nothing
+/// is left behind. Also fails if the file system does not support unnamed files.
 pub fn sync_time(dir: &Path) -> io::Result<Duration> {
     let mut file = unnamed_file(dir)?;
     let mut times = Vec::with_capacity(TIMED_WRITES);
@@ -90,7 +90,7 @@ fn unnamed_file(_: &Path) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// The folder, or the nearest one above it that is there.
+/// Returns `dir` if it exists, or else its nearest ancestor that does.
 fn existing(dir: &Path) -> &Path {
     dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"))
 }

@@ -23,7 +23,7 @@ pub enum Severity {
 /// One thing that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Its kind.
+    /// The kind of finding.
     pub id: Id,
     /// The severity of this finding.
     pub severity: Severity,
@@ -35,7 +35,7 @@ pub struct Finding {
     pub objects: Vec<Object>,
     /// What to do about it.
     pub remedy: Remedy,
-    /// How far it reaches. Only notifications read it, so it is not sent to clients.
+    /// How far the problem reaches. Only notifications read this, so it is not sent to clients.
     pub extent: Extent,
 }
 
@@ -43,7 +43,7 @@ pub struct Finding {
 /// grows is sent to the receivers of notifications again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// How bad it is, from 0 to [`Extent::LEVEL_MAX`].
+    /// How bad the problem is, from 0 to [`Extent::LEVEL_MAX`].
     pub level: u32,
     /// The names of what it affects within its objects, such as the host names of a service.
     pub parts: Vec<String>,
@@ -126,19 +126,19 @@ impl Finding {
         self.severity == Severity::Problem
     }
 
-    /// The actions, ready for a shell.
+    /// Returns the actions of the remedy as shell command lines.
     pub fn command_lines(&self) -> Vec<String> {
         self.remedy.actions.iter().map(Action::line).collect()
     }
 
-    /// The IDs of the objects that have one. Notifications tell findings apart by them.
+    /// Returns the IDs of the objects that have one. Notifications use them to tell findings apart.
     pub fn object_ids(&self) -> Vec<String> {
         let ids = self.objects.iter().map(|object| &object.id);
         ids.filter(|id| !id.is_empty()).cloned().collect()
     }
 }
 
-/// The first of these, and how many more there are.
+/// Joins the first few texts with commas, and says how many more there are.
 pub fn shortened<T: AsRef<str>>(texts: &[T]) -> String {
     let shown: Vec<&str> = texts.iter().take(NAMES_SHOWN_MAX).map(AsRef::as_ref).collect();
     match texts.len().saturating_sub(NAMES_SHOWN_MAX) {

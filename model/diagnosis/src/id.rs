@@ -140,7 +140,8 @@ mod tests {
 
     use super::*;
 
-    /// The table of symptoms has each ID as code in bold, and nothing else in that form.
+    /// Returns the IDs in the troubleshooting page. Its table of symptoms has each ID as code in
+    /// bold, and nothing else in that form.
     fn documented() -> BTreeSet<&'static str> {
         let page = include_str!("../../../docs/operations/troubleshooting.md");
         page.split("**`").skip(1).filter_map(|rest| Some(rest.split_once("`**")?.0)).collect()

@@ -21,11 +21,11 @@ string_enum! {
 /// An object that a finding is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its kind.
+    /// The kind of object.
     pub kind: ObjectKind,
-    /// Empty for objects that have only a name, such as stacks and local volumes.
+    /// The object's ID. Empty for objects that have only a name, such as stacks and local volumes.
     pub id: String,
-    /// Empty if it is unknown. A node's name is its host name.
+    /// The object's name, or empty if it is unknown. A node's name is its host name.
     pub name: String,
 }
 

@@ -1,12 +1,12 @@
 //! How many managers a swarm can lose.
 
-/// The number of managers that must answer for a group of `members` to accept writes.
+/// Returns how many managers must answer for a group of `members` to accept writes.
 pub fn quorum(members: usize) -> usize {
     members / 2 + 1
 }
 
-/// The number of managers that may still fail without losing the quorum, or `None` if it is lost
-/// already.
+/// Returns how many more managers may fail without losing the quorum, or `None` if it is already
+/// lost.
 pub fn margin(members: usize, answering: usize) -> Option<usize> {
     answering.checked_sub(quorum(members))
 }

@@ -100,7 +100,7 @@ pub struct Action {
     pub kind: ActionKind,
     /// The service or node that it applies to.
     pub object: Option<Object>,
-    /// How it is run.
+    /// The command that carries out the action.
     pub command: Command,
 }
 
@@ -144,7 +144,7 @@ impl Action {
         Action { object: Some(object), ..self }
     }
 
-    /// The command, ready for a shell.
+    /// Formats the command as a shell command line.
     pub fn line(&self) -> String {
         match &self.command {
             Command::Skep(args) => {
@@ -156,7 +156,7 @@ impl Action {
 }
 
 impl Command {
-    /// The arguments, if it is a command of `skep`.
+    /// Returns the arguments if this is a `skep` command.
     pub fn skep_args(&self) -> Option<&[String]> {
         match self {
             Command::Skep(args) => Some(args),
@@ -164,7 +164,7 @@ impl Command {
         }
     }
 
-    /// The line, if it is a command for a machine's shell.
+    /// Returns the command line if this is a command for a machine's shell.
     pub fn shell_line(&self) -> Option<&str> {
         match self {
             Command::Skep(_) => None,

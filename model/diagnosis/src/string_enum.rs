@@ -15,7 +15,7 @@ macro_rules! string_enum {
             /// The strings of all variants but `Other`.
             pub const KNOWN: &[&str] = &[$($text),*];
 
-            /// The string, which is the same in all releases.
+            /// Returns the variant's string form, which is the same in all releases.
             pub fn as_str(&self) -> &str {
                 match self {
                     $($Name::$Variant => $text,)*

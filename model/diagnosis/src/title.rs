@@ -27,12 +27,13 @@ impl Title {
         rest.is_empty() && !text.is_empty() && text.len() <= Title::CHARS_MAX
     }
 
-    /// The start of the first line of `text`. Checks use [`title!`](crate::title!) instead.
+    /// Makes a title from the start of the first line of `text`. Checks use
+    /// [`title!`](crate::title!) instead.
     pub fn from_text(text: &str) -> Title {
         Title(text.chars().take_while(|c| !c.is_control()).take(Title::CHARS_MAX).collect())
     }
 
-    /// The text.
+    /// Returns the text of the title.
     pub fn as_str(&self) -> &str {
         &self.0
     }

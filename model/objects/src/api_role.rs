@@ -12,7 +12,7 @@ pub fn is_limited(annotations: Option<&Annotations>) -> bool {
     annotations.is_some_and(|annotations| annotations.labels.contains_key(API_ROLE))
 }
 
-/// The discovery socket of a daemon that serves Docker's API at `socket`.
+/// Returns the path of the discovery socket of a daemon that serves Docker's API at `socket`.
 pub fn discovery_socket(socket: &Path) -> PathBuf {
     let mut name = socket.file_stem().unwrap_or_default().to_owned();
     name.push("-discovery.sock");

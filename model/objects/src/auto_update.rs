@@ -30,7 +30,8 @@ pub fn has_checks(tables: &Tables) -> bool {
     text.is_none_or(|text| labels::boolean(text) == Ok(true))
 }
 
-/// The schedule in the value of a label that opens a window; `None` if that is turned off.
+/// Returns the schedule in the value of a label that opens a time window. `true` means the default
+/// schedule, and `false` gives `None`.
 pub fn schedule_in(text: &str) -> Option<&str> {
     match labels::boolean(text) {
         Ok(is_on) => is_on.then_some(DEFAULT_SCHEDULE),
@@ -38,7 +39,7 @@ pub fn schedule_in(text: &str) -> Option<&str> {
     }
 }
 
-/// The schedule on which the service gets new images.
+/// Returns the schedule of the service's automatic image updates, if it has one.
 pub fn schedule(spec: &ServiceSpec) -> Option<&str> {
     schedule_in(labels::text(spec, AUTO_UPDATE)?)
 }
@@ -60,7 +61,7 @@ pub enum DataFormat {
     Database(String),
 }
 
-/// Why data must not get a new image unasked.
+/// Why a new image must not be applied automatically to a service with data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FormatRisk {
     /// The image has another major version of the database.
@@ -75,12 +76,13 @@ pub enum FormatRisk {
 }
 
 impl DataFormat {
-    /// The format of an image that was read, and has this version of a database.
+    /// Returns the data format of an inspected image, given the version of the database in it, if
+    /// any.
     pub fn of(database_version: Option<String>) -> DataFormat {
         database_version.map_or(DataFormat::NoDatabase, DataFormat::Database)
     }
 
-    /// The risk of running the `new` image on data that this one has written.
+    /// Returns the risk of running an image with the `new` format on data in this format.
     pub fn risk_of(self, new: DataFormat) -> Option<FormatRisk> {
         use DataFormat::{Database, NoDatabase, Unknown};
         match (self, new) {
@@ -94,8 +96,8 @@ impl DataFormat {
     }
 }
 
-/// For two versions of a database that differ only in their Debian: the end of a sentence, with the
-/// consequence and the tag that stays. Otherwise empty.
+/// Returns a closing clause for two database versions that differ only in their Debian release. It
+/// names the consequence and the tag that stays on the old release. Empty for any other difference.
 pub fn other_debian_clause(old: &str, new: &str) -> String {
     const ON_DEBIAN: &str = " on Debian ";
     match (old.split_once(ON_DEBIAN), new.split_once(ON_DEBIAN)) {
@@ -110,7 +112,8 @@ pub fn other_debian_clause(old: &str, new: &str) -> String {
     }
 }
 
-/// The tag of a service with data, if that names no version and no label accepts this.
+/// Returns the image tag of a service with data, if the tag names no version and no label accepts
+/// that.
 pub fn unversioned_tag(spec: &ServiceSpec) -> Option<&str> {
     let image = &spec.container()?.image;
     let name = image.split('@').next()?.rsplit('/').next()?;

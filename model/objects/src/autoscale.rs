@@ -37,7 +37,7 @@ pub struct LoadQuery {
 }
 
 impl ServiceSettings<'_> {
-    /// How the service is autoscaled; `None` if it is not.
+    /// Returns the service's autoscaling policy, or `None` if it is not autoscaled.
     pub fn autoscale_policy(&self) -> Result<Option<AutoscalePolicy>, InvalidLabel> {
         let Some(max) = self.autoscale_max.checked()? else { return Ok(None) };
         if replicas(self.spec).is_none() {
@@ -60,13 +60,13 @@ impl ServiceSettings<'_> {
 }
 
 impl AutoscalePolicy {
-    /// The nearest count within the limits. A service that was scaled to 0 stays stopped.
+    /// Clamps `replicas` to the policy's limits. A service that was scaled to 0 stays stopped.
     pub fn limit(&self, replicas: u64) -> u64 {
         if replicas == 0 { 0 } else { replicas.clamp(self.min, self.max) }
     }
 }
 
-/// The replicas of a replicated service.
+/// Returns the replica count of a replicated service, or `None` for other modes.
 pub fn replicas(spec: &ServiceSpec) -> Option<u64> {
     match spec.mode {
         Some(Mode::Replicated(mode)) => Some(mode.replicas),
@@ -102,7 +102,8 @@ pub fn ignored_replicas(stored: &ServiceSpec, sent: &ServiceSpec) -> Option<Stri
     ))
 }
 
-/// The CPU target as an amount. A share is of the reservation, or else of the limit.
+/// Returns the CPU target in nano-CPUs. A relative target refers to the CPU reservation, or else to
+/// the limit.
 fn nano_cpus(settings: &ServiceSettings<'_>) -> Result<Option<u64>, InvalidLabel> {
     let share = match settings.autoscale_cpu.checked()? {
         None => return Ok(None),

@@ -21,7 +21,7 @@ pub fn judge(statuses: &mut [BackupStatus], now: i64) {
     }
 }
 
-/// The volumes and slots on whose backups the last drill has failed.
+/// Returns the volumes and slots whose backups failed the last drill.
 pub fn failed_drills(statuses: &[BackupStatus]) -> BTreeSet<(String, u64)> {
     let failed = statuses.iter().filter(|status| status.failure() == BackupFailure::Unusable);
     let volumes = failed

@@ -34,7 +34,8 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// The query, with a regular expression for these task IDs in place of `{{tasks}}`.
+    /// Returns the query with `{{tasks}}` replaced by a regular expression that matches these task
+    /// IDs.
     pub fn query_for(&self, tasks: &[&str]) -> Result<String, InvalidValue> {
         let mut parts = self.query.split("{{");
         let mut query = parts.next().unwrap_or_default().to_owned();
@@ -61,7 +62,7 @@ impl ServiceSettings<'_> {
         query.map(drop).map_err(|unknown| self.canary_query.invalid(unknown.to_string()))
     }
 
-    /// How the service's canary updates run; `None` if it has none.
+    /// Returns the service's policy for canary updates, or `None` if it does not use them.
     pub fn canary_policy(&self) -> Result<Option<CanaryPolicy>, InvalidLabel> {
         let promote_after = self.canary_promote_after.checked()?;
         let gate = gate(self)?;
@@ -74,13 +75,13 @@ impl ServiceSettings<'_> {
 }
 
 impl CanaryPolicy {
-    /// The number of steps.
+    /// Returns the number of steps in a canary update.
     pub fn steps(&self) -> u32 {
         self.steps.len() as u32
     }
 
-    /// The number of canaries at a step, for a service with `tasks` tasks. A share is rounded down,
-    /// but not to 0, and no step has fewer than an earlier one.
+    /// Returns the number of canaries at a step, for a service with `tasks` tasks. A share is
+    /// rounded down, but not to 0, and no step has fewer than an earlier one.
     pub fn canaries(&self, step: u32, tasks: usize) -> usize {
         let count = |share: &NodeShare| match *share {
             NodeShare::Count(count) => count,

@@ -39,8 +39,8 @@ pub const DEFAULT_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 /// who is silent.
 pub const DEAD_MANAGER_AFTER_MIN: Duration = Duration::from_secs(30);
 
-/// How long a manager must have been unreachable before it is demoted: [`DEAD_AFTER_LABEL`]. `None`
-/// for never. The error says what to write instead.
+/// Reads from [`DEAD_AFTER_LABEL`] how long a manager must be unreachable before it is demoted.
+/// `None` means never. The error says what to write instead.
 pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, InvalidValue> {
     let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
     let Some(text) = labels.and_then(|labels| labels.get(DEAD_AFTER_LABEL)) else {
@@ -66,7 +66,7 @@ pub const SWARM_CRONJOB_LABEL: &str = "skep.swarm-cronjob";
 /// Label of the cluster: the URL of the Prometheus that answers the queries of canaries.
 pub const PROMETHEUS_URL_LABEL: &str = "skep.prometheus-url";
 
-/// The value of a label of the cluster.
+/// Returns the trimmed value of a cluster label.
 pub fn label<'c>(cluster: &'c Cluster, name: &str) -> Option<&'c str> {
     cluster.spec.as_ref()?.annotations.as_ref()?.labels.get(name).map(|text| text.trim())
 }
@@ -81,12 +81,12 @@ pub fn switch(cluster: Option<&Cluster>, name: &str) -> Option<bool> {
     crate::labels::boolean(label(cluster?, name)?).ok()
 }
 
-/// The cluster object.
+/// Returns the swarm's only cluster object.
 pub fn get(tables: &Tables) -> Option<&Arc<Cluster>> {
     tables.all::<Cluster>().next()
 }
 
-/// The managers' unlock key, if the cluster is locked.
+/// Returns the managers' unlock key, if the cluster is locked.
 pub fn unlock_key(cluster: &Cluster) -> Option<&EncryptionKey> {
     cluster.unlock_keys.iter().find(|key| key.subsystem == UNLOCK_KEY_SUBSYSTEM)
 }

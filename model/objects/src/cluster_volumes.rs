@@ -17,23 +17,23 @@ pub const GROUP_PREFIX: &str = "group:";
 /// In the status of a pending task: a node would take it, if its volume were free.
 pub const IN_USE: &str = "cluster volume is in use";
 
-/// The name.
+/// Returns the name of a cluster volume.
 pub fn name(volume: &Volume) -> &str {
     volume.annotations().map_or("", |annotations| &annotations.name)
 }
 
-/// The name of the plugin.
+/// Returns the name of the volume's CSI plugin.
 pub fn driver(volume: &Volume) -> &str {
     let driver = volume.spec.as_ref().and_then(|spec| spec.driver.as_ref());
     driver.map_or("", |driver| &driver.name)
 }
 
-/// The group; empty if it has none.
+/// Returns the volume's group, or an empty string if it has none.
 pub fn group(volume: &Volume) -> &str {
     volume.spec.as_ref().map_or("", |spec| &spec.group)
 }
 
-/// The sources by which a mount gets this volume.
+/// Returns the mount sources that can select this volume: its group, if any, and its name.
 pub fn sources(volume: &Volume) -> impl Iterator<Item = String> {
     let group = Some(group(volume)).filter(|group| !group.is_empty());
     let group = group.map(|group| format!("{GROUP_PREFIX}{group}"));
@@ -44,7 +44,7 @@ fn access_mode(volume: &Volume) -> Option<&VolumeAccessMode> {
     volume.spec.as_ref()?.access_mode.as_ref()
 }
 
-/// Which tasks may use it together.
+/// Returns the sharing mode, which says which tasks may use the volume at the same time.
 pub fn sharing(volume: &Volume) -> Sharing {
     access_mode(volume).map(VolumeAccessMode::sharing).unwrap_or_default()
 }
@@ -55,12 +55,12 @@ pub fn is_single_node(volume: &Volume) -> bool {
         || sharing(volume) == Sharing::None
 }
 
-/// The availability.
+/// Returns the availability in the volume's spec.
 pub fn availability(volume: &Volume) -> VolumeAvailability {
     volume.spec.as_ref().map(|spec| spec.availability()).unwrap_or_default()
 }
 
-/// The state of the volume on a node.
+/// Returns the publish status of the volume on a node.
 pub fn status_on<'v>(volume: &'v Volume, node_id: &str) -> Option<&'v VolumePublishStatus> {
     volume.publish_status.iter().find(|status| status.node_id == node_id)
 }
@@ -71,8 +71,8 @@ pub fn csi_info<'n>(volume: &Volume, node: &'n Node) -> Option<&'n NodeCsiInfo> 
     reported.find(|info| plugins::is_same(&info.plugin_name, driver(volume)))
 }
 
-/// The tasks that may be using the volume on a node. One counts until its node reports its end,
-/// however long that node is down.
+/// Returns the tasks that may be using the volume on a node. A task counts until its node reports
+/// that it has ended, however long that node is down.
 pub fn users_on<'t>(
     tables: &'t Tables,
     volume: &'t Volume,
@@ -85,12 +85,12 @@ pub fn users_on<'t>(
     })
 }
 
-/// The tasks that may be using the volume.
+/// Returns the tasks that may be using the volume on any node.
 pub fn users<'t>(tables: &'t Tables, volume: &'t Volume) -> impl Iterator<Item = &'t Arc<Task>> {
     volume.publish_status.iter().flat_map(|status| users_on(tables, volume, &status.node_id))
 }
 
-/// The volumes that the scheduler has chosen for a task.
+/// Returns the cluster volumes that the scheduler has chosen for a task.
 pub fn of_task<'t>(tables: &'t Tables, task: &Task) -> impl Iterator<Item = &'t Arc<Volume>> {
     task.volumes.iter().filter_map(|attachment| tables.get_text(&attachment.id))
 }

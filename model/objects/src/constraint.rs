@@ -20,7 +20,7 @@ pub const NODE_LABELS: &str = "node.labels.";
 /// The prefix of keys for the labels that the engine was started with.
 pub const ENGINE_LABELS: &str = "engine.labels.";
 
-/// Why a text is no constraint.
+/// Why a text is not a valid constraint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConstraintError {
     /// Neither `==` nor `!=` is in it.
@@ -55,7 +55,7 @@ pub enum ConstraintError {
     },
 }
 
-/// How a constraint compares.
+/// The comparison operator of a constraint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     /// `==`
@@ -72,7 +72,7 @@ impl Operator {
         }
     }
 
-    /// The text form.
+    /// Returns the operator as it is written in a constraint.
     pub fn as_str(self) -> &'static str {
         match self {
             Operator::Equal => "==",
@@ -171,7 +171,7 @@ impl Constraint {
         }
     }
 
-    /// The node's value for this constraint; empty if it has none.
+    /// Returns the node's value for this constraint's key, or an empty string if it has none.
     pub fn found_on<'a>(&self, node: &'a Node) -> &'a str {
         let description = node.description.as_ref();
         let platform = || description.and_then(|d| d.platform.as_ref());
@@ -188,17 +188,17 @@ impl Constraint {
         }
     }
 
-    /// The original key.
+    /// Returns the key as it was written.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The operator.
+    /// Returns the comparison operator.
     pub fn operator(&self) -> Operator {
         self.operator
     }
 
-    /// The original value.
+    /// Returns the value as it was written.
     pub fn value(&self) -> &str {
         &self.value
     }
@@ -230,7 +230,8 @@ impl std::fmt::Display for Constraint {
 pub struct Constraints(Vec<Constraint>);
 
 impl Constraints {
-    /// Those of a task's spec. Invalid ones, which no manager accepts, allow every node.
+    /// Parses the constraints of a task spec. Invalid ones, which no manager accepts, allow every
+    /// node.
     pub fn of(spec: &TaskSpec) -> Constraints {
         let parsed =
             spec.placement.as_ref().map(|placement| Constraints::parse(&placement.constraints));
@@ -258,8 +259,8 @@ impl Constraints {
     }
 }
 
-/// The value of the node's label for the key of a constraint or preference. `None` if the key is
-/// not a label, empty if the node does not have it.
+/// Returns the value of the node or engine label that the key of a constraint or preference names.
+/// Returns `None` if the key names no label, and an empty string if the node lacks the label.
 pub fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     if let Some(name) = after(key, NODE_LABELS) {
         return Some(node_label(node, name));
@@ -300,7 +301,8 @@ fn subject(key: &str, value: &str) -> Subject {
     }
 }
 
-/// The rest after a prefix, ignoring case; `None` if it is empty.
+/// Strips `prefix` from `key`, ignoring case. Returns `None` if it does not match or nothing is
+/// left.
 fn after<'a>(key: &'a str, prefix: &str) -> Option<&'a str> {
     let (head, name) = key.split_at_checked(prefix.len())?;
     (head.eq_ignore_ascii_case(prefix) && !name.is_empty()).then_some(name)

@@ -15,7 +15,7 @@ use crate::{
 /// the swarm.
 const ID_DIGITS_MIN: usize = 12;
 
-/// The ID of the task's container, once its node has created one.
+/// Returns the ID of the task's container, once its node has created one.
 pub fn container_id(task: &Task) -> Option<&str> {
     match task.status.as_ref()?.runtime_status.as_ref()? {
         RuntimeStatus::Container(status) => {
@@ -29,17 +29,18 @@ pub fn is_running(task: &Task) -> bool {
     state(task) == TaskState::Running as i32
 }
 
-/// The ID of the node that reports on the containers of this one: its paired daemon, else itself.
+/// Returns the ID of the node that reports on this node's containers: its paired daemon, or else
+/// the node itself.
 pub fn reporter(node: &Node) -> &str {
     label(node, DAEMON_LABEL).unwrap_or(&node.id)
 }
 
-/// The host name of the task's node, or else its ID.
+/// Returns the host name of the task's node, or the node's ID if the node is unknown.
 pub fn hostname<'t>(tables: &'t Tables, task: &'t Task) -> &'t str {
     tables.get_text::<Node>(&task.node_id).map_or(&task.node_id, |node| names::hostname(node))
 }
 
-/// The service with this ID or name.
+/// Finds a service by its ID or name.
 pub fn service<'t>(tables: &'t Tables, given: &str) -> Option<&'t Service> {
     tables
         .get_text::<Service>(given)
@@ -47,7 +48,7 @@ pub fn service<'t>(tables: &'t Tables, given: &str) -> Option<&'t Service> {
         .map(|service| &**service)
 }
 
-/// The tasks of a service.
+/// Returns all stored tasks of a service.
 pub fn tasks_of<'t>(
     tables: &'t Tables,
     service: &Service,
@@ -56,9 +57,9 @@ pub fn tasks_of<'t>(
     id.flat_map(|id| tables.find::<Task>(By::Service(id))).map(|task| &**task)
 }
 
-/// The tasks that `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` means, with that service: those that
-/// have a container and have not ended, the most useful first. Otherwise the tasks whose ID begins
-/// with `given`, or whose container it names.
+/// Resolves `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` to the service and those of its tasks that
+/// have a container and have not ended, the most useful first. If `given` names no service, returns
+/// the tasks whose ID begins with it or whose container it names.
 pub fn by_task<'t>(tables: &'t Tables, given: &str) -> (Option<&'t Service>, Vec<&'t Task>) {
     let (name, slot) =
         given.split_once('.').map_or((given, None), |(name, slot)| (name, Some(slot)));
@@ -88,7 +89,7 @@ pub fn by_task<'t>(tables: &'t Tables, given: &str) -> (Option<&'t Service>, Vec
     (Some(service), tasks)
 }
 
-/// The tasks whose container has this name, or an ID that begins so.
+/// Finds the tasks whose container is named `given`, or has an ID that begins with it.
 pub fn by_container<'t>(tables: &'t Tables, given: &str) -> Vec<&'t Task> {
     if let Some((name, id)) = given.rsplit_once('.') {
         return tables

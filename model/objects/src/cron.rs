@@ -71,13 +71,14 @@ pub fn set_cronjob_status(tables: &Tables, service: &mut Service) {
     service.job_status = is_obeyed.then(|| service.job_status.unwrap_or_default());
 }
 
-/// The tasks of a run, if the spec is one of swarm-cronjob.
+/// Returns the number of tasks in one run of a swarm-cronjob service.
 pub fn cronjob_replicas(spec: &ServiceSpec) -> u64 {
     let replicas = labels::text(spec, CRONJOB_REPLICAS).and_then(|text| text.parse().ok());
     replicas.unwrap_or(1_u64).clamp(1, CRONJOB_REPLICAS_MAX)
 }
 
-/// The service as managers run it: one of swarm-cronjob as a job, any other as it is.
+/// Returns the service as managers run it: a swarm-cronjob service becomes a job, and any other is
+/// unchanged.
 pub fn as_job(service: &Arc<Service>) -> Arc<Service> {
     if is_job(service) || !is_scheduled(service) {
         return service.clone();

@@ -24,7 +24,8 @@ pub struct DataGroup<'s> {
 }
 
 impl<'s> DataGroup<'s> {
-    /// The group of a spec. A global service is in none: its tasks have their nodes.
+    /// Returns the data group of a spec. A global service is in none, because its tasks are already
+    /// tied to their nodes.
     pub fn of(spec: &'s ServiceSpec) -> Option<DataGroup<'s>> {
         let name = labels::text(spec, DATA_GROUP)?;
         // Access control reads this label without trimming it.
@@ -33,7 +34,7 @@ impl<'s> DataGroup<'s> {
         (!is_global).then_some(DataGroup { stack, name })
     }
 
-    /// The group of a service's current spec.
+    /// Returns the data group of a service's current spec.
     pub fn of_service(service: &'s Service) -> Option<DataGroup<'s>> {
         DataGroup::of(service.spec.as_ref()?)
     }
@@ -44,7 +45,7 @@ pub fn is_of_member(task: &Task) -> bool {
     task.service_annotations.as_ref().is_some_and(|service| service.labels.contains_key(DATA_GROUP))
 }
 
-/// The part of a spec that decides where its data can be.
+/// Reduces a spec to the parts that decide where its data can be.
 pub fn outline(spec: &ServiceSpec) -> ServiceSpec {
     let kept = [STACK, DATA_GROUP, COMPOSE, LOCAL_DATA_LABEL, labels::MIN_ENGINE];
     let all = spec.annotations.iter().flat_map(|annotations| &annotations.labels);
@@ -70,7 +71,8 @@ pub fn outline(spec: &ServiceSpec) -> ServiceSpec {
     }
 }
 
-/// The members of a group are found by the names of their stack.
+/// Validates the data group label. The service's name must begin with its stack's name, because the
+/// members of a group are looked up by that prefix.
 pub(crate) fn check(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
     let (spec, label) = (settings.spec, &settings.data_group);
     let rest = labels::text(spec, STACK).and_then(|stack| spec_name(spec).strip_prefix(stack));

@@ -7,12 +7,12 @@ use crate::volumes::is_valid_name;
 
 const DUMP: &str = "dump";
 
-/// The name of a host path that a service writes to.
+/// Builds the data name `SERVICE:PATH` of a host path that a service writes to.
 pub fn of_path(service: &str, path: &str) -> String {
     format!("{service}:{}", Path::new(path).components().collect::<PathBuf>().display())
 }
 
-/// The name as backups have it, without a slash at the end of a host path.
+/// Normalizes a data name to the form that backups use, without a trailing slash in a host path.
 pub fn normalized(name: &str) -> String {
     match name.split_once(':').filter(|_| path(name).is_some()) {
         Some((service, path)) => of_path(service, path),
@@ -20,12 +20,12 @@ pub fn normalized(name: &str) -> String {
     }
 }
 
-/// The name of a service's dump.
+/// Builds the data name of a service's dump.
 pub fn of_dump(service: &str) -> String {
     format!("{service}:{DUMP}")
 }
 
-/// The service in a name; `None` for a volume.
+/// Returns the service part of a data name, or `None` if it names a volume.
 pub fn service(name: &str) -> Option<&str> {
     Some(name.split_once(':')?.0)
 }
@@ -35,7 +35,7 @@ pub fn is_volume(name: &str) -> bool {
     service(name).is_none()
 }
 
-/// The host path in a name. It is absolute, is not `/`, and has no `..`.
+/// Returns the host path in a data name, provided that it is absolute, is not `/`, and has no `..`.
 pub fn path(name: &str) -> Option<&Path> {
     let path = Path::new(name.split_once(':').filter(|(service, _)| is_valid_name(service))?.1);
     let is_plain = path.components().all(|part| part != Component::ParentDir);

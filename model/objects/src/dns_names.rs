@@ -13,7 +13,7 @@ use skep_store::{By, Tables};
 
 use crate::{host_names, labels, one_off, volumes::spec_name};
 
-/// The networks of a spec.
+/// Returns the network attachments of a spec, from both its service part and its task part.
 pub fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
     spec.networks.iter().chain(spec.task.iter().flat_map(|task| &task.networks))
 }
@@ -44,14 +44,15 @@ pub struct Conflict<'t> {
     pub other: &'t ServiceSpec,
 }
 
-/// The conflicts of the stored services: one for each stack, name and network.
+/// Returns the DNS name conflicts of the stored services: one for each stack, name and network.
 pub fn conflicts(tables: &Tables) -> Vec<Conflict<'_>> {
     let specs = tables.all::<Service>().filter_map(|service| service.spec.as_ref());
     let mut swarm = Swarm::new(tables, &[]);
     network_ids(specs).into_iter().flat_map(|id| swarm.conflicts_on(id)).collect()
 }
 
-/// The conflicts that these specs would add. Each replaces the service of its name.
+/// Returns the DNS name conflicts that these specs would add. Each spec replaces the service of the
+/// same name.
 pub fn new_conflicts<'t>(tables: &'t Tables, specs: &[&'t ServiceSpec]) -> Vec<Conflict<'t>> {
     let stored = |spec: &ServiceSpec| {
         let service = tables.find_one::<Service>(By::Name(spec_name(spec).to_owned()));
@@ -145,7 +146,7 @@ impl<'t> Swarm<'t> {
         networks.entry(id).or_insert_with(read).clone()
     }
 
-    /// The conflicts in which the other service is on this network.
+    /// Returns the conflicts in which the other service is on this network.
     fn conflicts_on(&mut self, network_id: &'t str) -> Vec<Conflict<'t>> {
         let shared = self.network(network_id);
         if shared.members.windows(2).all(|pair| stack(pair[0]) == stack(pair[1])) {
@@ -206,7 +207,8 @@ mod tests {
         }
     }
 
-    /// The numbers of conflicts that the planned services add, and that the stored ones have.
+    /// Counts the conflicts that the planned services add, and those that the stored ones already
+    /// have.
     async fn counts(stored: &[&str], planned: &[&str]) -> (usize, usize) {
         let store = Store::system();
         let _leader = lead_alone(&store);

@@ -6,12 +6,14 @@ use crate::{labels::MIN_ENGINE, node::engine_version, volumes::mounts};
 
 /// An older engine mounts the whole volume.
 pub const SUBPATH_ENGINE: u32 = 26;
-/// For seccomp, AppArmor and `no-new-privileges`.
+/// The first major engine version that applies a task's seccomp, AppArmor and `no-new-privileges`
+/// settings.
 pub const SECURITY_ENGINE: u32 = 25;
-/// For the options of a tmpfs, such as `exec`.
+/// The first major engine version that applies the options of a task's tmpfs, such as `exec`.
 pub const TMPFS_ENGINE: u32 = 27;
 
-/// The oldest major version on which a task may run; 0 for any. `service` has its service's labels.
+/// Returns the oldest major engine version on which a task may run, or 0 for any. `service` holds
+/// the labels of the task's service.
 pub fn min_engine(task: Option<&TaskSpec>, service: Option<&Annotations>) -> u32 {
     let mut options = mounts(task).iter().filter_map(|mount| mount.volume_options.as_ref());
     let for_mounts = options.any(|options| !options.subpath.is_empty()).then_some(SUBPATH_ENGINE);

@@ -20,7 +20,8 @@ use crate::{
 
 /// The value of the label if no slot has a name from before.
 const DEFAULT_NAMES: &str = "default";
-/// With a dash and the number of a slot, the name still fits in a DNS label.
+/// Limits the service's part of a host name, so that it fits in a DNS label together with a dash
+/// and the slot number.
 const SERVICE_PART_CHARS_MAX: usize = 52;
 const NAME_BYTES_MAX: usize = 63;
 /// Bounds the list of a service's default names, which differ only in the number of the slot.
@@ -40,7 +41,7 @@ impl HostNames {
         HostNames(value.split(',').filter_map(entry).collect())
     }
 
-    /// The name of a slot of this service.
+    /// Returns the host name of a slot: the one that is listed for it, or else `SERVICE-SLOT`.
     pub fn of_slot(&self, service: &str, slot: u64) -> String {
         if let Some(name) = self.0.get(&slot) {
             return name.clone();
@@ -68,13 +69,13 @@ fn is_valid(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
-/// The name that a service's label gives to a slot.
+/// Returns the host name that the service's host names label gives to a slot.
 pub fn of_slot(service: Option<&Annotations>, slot: u64) -> Option<String> {
     let service = service.filter(|_| slot > 0)?;
     Some(HostNames::parse(service.labels.get(HOST_NAMES)?).of_slot(&service.name, slot))
 }
 
-/// The name that the label gives to a task, unless its spec has one.
+/// Returns the host name that the service's label gives to a task, unless the task's spec sets one.
 pub fn of_task(task: &Task) -> Option<String> {
     if !task.spec.as_deref()?.container()?.hostname.is_empty() {
         return None;

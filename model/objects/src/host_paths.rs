@@ -50,7 +50,7 @@ const ENGINE_LACKS: &str = "bind source path does not exist: ";
 /// A path of the host that a task mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPath {
-    /// As the mount has it.
+    /// The path as it is written in the mount.
     pub path: String,
     /// Whether a missing one becomes a folder.
     pub may_create: bool,
@@ -63,13 +63,13 @@ pub fn is_compose(spec: &ServiceSpec) -> bool {
     labels::text(spec, COMPOSE).is_some_and(|text| labels::boolean(text) == Ok(true))
 }
 
-/// The option that removes other services, in the command that deploys this spec.
+/// Returns the option that removes other services, for the command that deploys this spec.
 pub fn removal_option(spec: &ServiceSpec) -> &'static str {
     if is_compose(spec) { "--remove-orphans" } else { "--prune" }
 }
 
-/// The paths that Skep looks for when a service has a task with the spec `task`. Outside of a
-/// Compose project these are only the ones to create.
+/// Returns the host paths that Skep looks for on the node of a task with the spec `task`. Outside a
+/// Compose project, these are only the paths that may be created.
 pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> {
     let path = |mount: &Mount| {
         let may_create = mount.bind_options.is_some_and(|options| options.createmountpoint);
@@ -95,7 +95,7 @@ pub fn is_of_system(path: &str) -> bool {
         || SYSTEM_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder))
 }
 
-/// The path of a bind mount, or of a local volume that binds one.
+/// Returns the host path of a bind mount, or of a local volume that binds one.
 pub fn source(mount: &Mount) -> Option<&str> {
     if mount.r#type() == Type::Bind {
         return Some(&mount.source);

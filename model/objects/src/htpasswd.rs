@@ -19,13 +19,13 @@ const LINE_BYTES_MAX: usize = 200;
 /// The proxy computes the hash for each request, and needs about a second at this cost.
 const BCRYPT_COST_MAX: u8 = 14;
 
-/// The secret with exactly this name.
+/// Finds the secret with exactly this name, including its case. Internal secrets do not count.
 pub fn secret<'t>(tables: &'t Tables, name: &str) -> Option<&'t Arc<Secret>> {
     let found = tables.find_one::<Secret>(By::Name(name.to_owned()))?;
     (!found.internal && found.name().is_some_and(|stored| stored == name)).then_some(found)
 }
 
-/// The services whose routes have their users in this secret.
+/// Returns the services whose routes take their users and passwords from this secret.
 pub fn services<'t>(tables: &'t Tables, secret_id: &str) -> Vec<&'t Arc<Service>> {
     let Some(name) = tables.get_text::<Secret>(secret_id).and_then(|secret| secret.name()) else {
         return Vec::new();
@@ -35,7 +35,7 @@ pub fn services<'t>(tables: &'t Tables, secret_id: &str) -> Vec<&'t Arc<Service>
     tables.all::<Service>().filter(uses_it).collect()
 }
 
-/// The lines `NAME:HASH` of a stored secret.
+/// Reads the `NAME:HASH` lines of the stored secret with this name.
 pub fn stored_users(tables: &Tables, name: &str) -> Result<Vec<String>, InvalidLabel> {
     let invalid = |why: String| InvalidLabel::new(HTTPS_PASSWORD, why);
     let shown = bare(name);

@@ -43,7 +43,8 @@ impl Site {
         self.port.is_some()
     }
 
-    /// The container's port: that of the label, else the only published one, else 80.
+    /// Returns the container port of the site: the one in the label, else the only published one,
+    /// else 80.
     pub fn port(&self, spec: &ServiceSpec) -> u16 {
         let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         let targets = BTreeSet::from_iter(
@@ -95,7 +96,7 @@ pub(crate) fn parse_sites(text: &str) -> Result<Vec<Site>, InvalidValue> {
     Ok(sites)
 }
 
-/// The entries of a label that is a list.
+/// Splits the value of a list label at commas and white space.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ' ', '\t', '\r', '\n']).filter(|word| !word.is_empty())
 }
@@ -138,13 +139,13 @@ fn parse_path(text: &str) -> Result<String, InvalidValue> {
     Err(InvalidValue::new(format!("{} is not a valid path; {advice}", shown(text))))
 }
 
-/// The label with `port` in each entry that has none, as `skep.https=VALUE`.
+/// Formats the label as `skep.https=VALUE`, with `port` added to each entry that has none.
 pub fn label_with_port(spec: &ServiceSpec, port: u16) -> String {
     let entry = |site: Site| format!("{}:{}{}", site.name, site.port.unwrap_or(port), site.path);
     format!("{}={}", labels::HTTPS, Vec::from_iter(sites(spec).into_iter().map(entry)).join(","))
 }
 
-/// The entries of the label; none if it is invalid.
+/// Returns the entries of the `skep.https` label, or none if it is invalid.
 pub fn sites(spec: &ServiceSpec) -> Vec<Site> {
     labels::text(spec, labels::HTTPS).and_then(|text| parse_sites(text).ok()).unwrap_or_default()
 }
@@ -164,7 +165,8 @@ pub fn check_path(text: &str) -> Result<Option<String>, InvalidValue> {
     )))
 }
 
-/// The path that the swarm requests from the service's names; `None` if that is turned off.
+/// Returns the path that the swarm requests to check the service's sites, or `None` if the check is
+/// turned off.
 pub fn checked_path(spec: &ServiceSpec) -> Option<String> {
     ServiceSettings::of(spec).https_check.get().unwrap_or_else(|| Some("/".to_owned()))
 }
@@ -175,13 +177,14 @@ pub fn is_routed(spec: &ServiceSpec) -> bool {
     labels::text(spec, labels::HTTPS).is_some() && router_labels(spec).next().is_none()
 }
 
-/// The names in the rules of all Traefik routers of the service.
+/// Returns the host names in the rules of all Traefik routers of the service.
 pub fn router_names(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let rules = router_labels(spec).filter(|(key, _)| key.ends_with(".rule"));
     rules.filter_map(|(_, rule)| traefik_rule::hosts(rule)).flatten().flat_map(host_name)
 }
 
-/// The names of which the service's Traefik routers take all requests, whatever their path.
+/// Returns the host names for which the service's Traefik routers take all requests, whatever their
+/// path.
 pub fn plain_router_names(spec: &ServiceSpec) -> Vec<String> {
     let rules = router_labels(spec)
         .filter(|(key, rule)| key.ends_with(".rule") && !rule.contains("&&") && !is_disabled(spec));
@@ -194,7 +197,8 @@ pub fn is_disabled(spec: &ServiceSpec) -> bool {
     labels::text(spec, "traefik.enable").map(labels::boolean) == Some(Ok(false))
 }
 
-/// The labels of HTTP routers, with keys such as `web.rule`. Traefik reads them without case.
+/// Returns the labels of Traefik HTTP routers, with keys such as `web.rule`. The keys are in lower
+/// case, because Traefik ignores their case.
 pub fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
     const PREFIX: &str = "traefik.http.routers.";
     spec.annotations.iter().flat_map(|annotations| &annotations.labels).filter_map(

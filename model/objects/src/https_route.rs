@@ -64,7 +64,7 @@ pub struct RouteOptions {
 pub struct Claim {
     /// A valid host name in lower case.
     pub name: String,
-    /// Empty for the whole name.
+    /// The claimed path, or empty if the whole host name is claimed.
     pub path: String,
 }
 
@@ -159,14 +159,14 @@ fn check_misplaced_protection(spec: &ServiceSpec) -> Result<(), InvalidLabel> {
     Ok(())
 }
 
-/// The entries of `skep.https`, and the names that are redirected.
+/// Returns the routes that a service claims: the entries of `skep.https`, and the redirected names.
 pub fn claims(spec: &ServiceSpec) -> Vec<Claim> {
     let redirected =
         redirects(spec).into_iter().map(|entry| Claim { name: entry.from, path: String::new() });
     https::sites(spec).into_iter().map(Claim::from).chain(redirected).collect()
 }
 
-/// The entries of the label; none if it is invalid, or without `skep.https`.
+/// Returns the entries of the redirect label, or none if it is invalid or `skep.https` is not set.
 pub fn redirects(spec: &ServiceSpec) -> Vec<Redirect> {
     let text = labels::text(spec, labels::HTTPS).and(labels::text(spec, labels::HTTPS_REDIRECT));
     text.and_then(|text| parse_redirects(text).ok()).unwrap_or_default()
@@ -203,7 +203,7 @@ pub fn restricts_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     https::is_routed(old) && PROTECTIONS.iter().any(is_changed)
 }
 
-/// The warning for a change that leaves a site without a protection that it has.
+/// Returns a warning if the change from `old` to `new` removes a protection from a site.
 pub fn removed_protection(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let is_removed =
         |label: &&str| labels::text(old, label).is_some() && labels::text(new, label).is_none();
@@ -247,7 +247,7 @@ pub fn close_ports(current: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
     }
 }
 
-/// The name of the secret with the service's users.
+/// Returns the name of the secret that lists the users who may visit the service's sites.
 pub fn password_secret(spec: &ServiceSpec) -> Option<&str> {
     labels::text(spec, labels::HTTPS_PASSWORD)
 }
@@ -258,7 +258,7 @@ pub fn set_password_secret(spec: &mut ServiceSpec, name: &str) {
     all.insert(labels::HTTPS_PASSWORD.to_owned(), name.to_owned());
 }
 
-/// The text is not repeated in the error: it may be a password.
+/// Validates the name of a secret. The error does not repeat the text, which may be a password.
 pub(crate) fn parse_secret_name(text: &str) -> Result<String, InvalidValue> {
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if text.is_empty() || !is_name {
@@ -325,7 +325,7 @@ mod tests {
 
     use super::*;
 
-    /// The labels are separated by `;`.
+    /// Builds a spec from `KEY=VALUE` labels that are separated by `;`.
     fn spec(text: &str) -> ServiceSpec {
         let pairs = text.split(';').filter_map(|label| label.split_once('='));
         let labels = pairs.map(|(key, value)| (key.into(), value.into())).collect();

@@ -24,7 +24,7 @@ impl ImageCleanup {
     /// What `on` means, and what a new swarm has.
     pub const ON: ImageCleanup = ImageCleanup::From(80);
 
-    /// The setting of the swarm. A label that cannot be read removes nothing.
+    /// Returns the swarm's image cleanup setting. An invalid label turns the cleanup off.
     pub fn of(tables: &Tables) -> ImageCleanup {
         let text = cluster::get(tables).and_then(|cluster| cluster::label(cluster, LABEL));
         text.and_then(|text| text.parse().ok()).unwrap_or(ImageCleanup::Off)
@@ -36,7 +36,7 @@ impl ImageCleanup {
     }
 }
 
-/// The used share of the space or of the inodes, whichever is higher.
+/// Returns the used percentage of the disk's space or of its inodes, whichever is higher.
 pub fn used_percent(disk: &DiskSpace) -> u64 {
     let used = |total: u64, free: u64| {
         total.saturating_sub(free).saturating_mul(100).checked_div(total).unwrap_or(0)

@@ -50,7 +50,7 @@ impl std::fmt::Display for InvalidLabel {
 
 impl std::error::Error for InvalidLabel {}
 
-/// The value of a label, without white space around it.
+/// Returns the trimmed value of a service label.
 pub fn text<'s>(spec: &'s ServiceSpec, label: &str) -> Option<&'s str> {
     spec.annotations.as_ref()?.labels.get(label).map(|text| text.trim())
 }
@@ -68,7 +68,7 @@ pub fn copy_if_absent(from: &ServiceSpec, to: &mut ServiceSpec, label: &str) {
     }
 }
 
-/// The stack that the service belongs to.
+/// Returns the name of the stack that the service belongs to.
 pub fn stack(service: &Service) -> Option<&str> {
     text(service.spec.as_ref()?, STACK)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_proto::swarmkit::{Network, Node, Service, Task};
 use skep_store::{Object as _, Tables};
 
-/// The host name that the node reported; empty if it has not reported one.
+/// Returns the host name that the node reported, or an empty string if it has not reported one.
 pub fn hostname(node: &Node) -> &str {
     node.description.as_ref().map_or("", |description| &description.hostname)
 }
@@ -26,7 +26,7 @@ pub fn network(network: &Network) -> &str {
     annotations.map_or("", |annotations| &annotations.name)
 }
 
-/// The service's name.
+/// Returns the service's name.
 pub fn service(service: &Service) -> &str {
     let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.map_or("", |annotations| &annotations.name)
@@ -39,7 +39,7 @@ pub fn task(task: &Task) -> String {
     if slot.is_empty() { service.to_owned() } else { format!("{service}.{slot}") }
 }
 
-/// The text with the names of these objects in place of their ids.
+/// Replaces these object IDs in `text` with the names of the objects.
 pub fn replace_ids(tables: &Tables, text: String, ids: &[String]) -> String {
     ids.iter().fold(text, |text, id| match name_of(tables, id) {
         Some(name) => replace_id(&text, id, &name),
@@ -47,12 +47,12 @@ pub fn replace_ids(tables: &Tables, text: String, ids: &[String]) -> String {
     })
 }
 
-/// The text with the name in place of the id. An object without a name keeps its id.
+/// Replaces `id` in `text` with `name`. An object without a name keeps its ID.
 pub fn replace_id(text: &str, id: &str, name: &str) -> String {
     if name.is_empty() { text.to_owned() } else { text.replace(id, name) }
 }
 
-/// The name of the network, service, node or task with this id.
+/// Returns the name of the network, service, node or task with this ID.
 fn name_of(tables: &Tables, id: &str) -> Option<String> {
     let network = || Some(tables.get_text::<Network>(id)?.name()?.into_owned());
     let of_service = || Some(service(tables.get_text::<Service>(id)?).to_owned());

@@ -9,7 +9,7 @@ use skep_store::Tables;
 /// Driver option with the VXLAN ids, comma-separated in the order of the subnets.
 pub const VXLAN_IDS_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-/// The cluster's ingress network.
+/// Finds the cluster's ingress network.
 pub fn ingress(tables: &Tables) -> Option<&Arc<Network>> {
     tables.all::<Network>().find(|network| is_ingress(network))
 }

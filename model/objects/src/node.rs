@@ -21,13 +21,13 @@ pub fn has_no_engine(description: Option<&NodeDescription>) -> bool {
     engine.is_some_and(|engine| engine.engine_version.starts_with(SKEP_VERSION_PREFIX))
 }
 
-/// The major and minor version of the node's Docker Engine.
+/// Returns the major and minor version of the node's Docker Engine.
 pub fn engine_version(node: &Node) -> Option<(u32, u32)> {
     let mut parts = node.description.as_ref()?.engine.as_ref()?.engine_version.split('.');
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// The major, minor and patch version of the node's Docker Engine, without a suffix such as
+/// Returns the major, minor and patch version of the node's Docker Engine, without a suffix such as
 /// `+dfsg1`.
 pub fn engine_release(node: &Node) -> Option<(u32, u32, u32)> {
     let (major, minor) = engine_version(node)?;
@@ -35,7 +35,7 @@ pub fn engine_release(node: &Node) -> Option<(u32, u32, u32)> {
     Some((major, minor, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))
 }
 
-/// The kernel's and the image formats' names of one architecture are one.
+/// Translates the kernel's name of an architecture into the one that images use, such as `amd64`.
 pub fn architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
@@ -95,7 +95,7 @@ pub fn check_version(node: &Node) -> Result<(), TooOld> {
     reported.map_or(Ok(()), version::check)
 }
 
-/// The role that the operator has asked for.
+/// Returns the role that the operator has requested for the node.
 pub fn desired_role(node: &Node) -> NodeRole {
     node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role())
 }

@@ -39,7 +39,7 @@ pub enum Purpose {
     Run,
 }
 
-/// The job with this name that runs one task of `service`, once.
+/// Builds the spec of a job with this name that runs one task of `service`, once.
 pub fn job(
     service: &ServiceSpec,
     purpose: Purpose,
@@ -76,7 +76,7 @@ pub fn job(
     }
 }
 
-/// The job of `skep run`. `key` tells it from the other runs of the service.
+/// Builds the job spec for `skep run`. `key` distinguishes it from other runs of the service.
 pub fn run(service: &ServiceSpec, key: &str, options: &OneOffOptions) -> ServiceSpec {
     let suffix = format!("-run-{key}");
     let start = spec_name(service).chars().take(NAME_LENGTH_MAX.saturating_sub(suffix.len()));

@@ -68,7 +68,7 @@ pub fn all(tables: &Tables) -> Vec<Overlay<'_>> {
 }
 
 impl<'t> Overlay<'t> {
-    /// The name of the network.
+    /// Returns the name of the network.
     pub fn name(&self) -> &'t str {
         let annotations = self.network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.map_or("", |annotations| annotations.name.as_str())
@@ -79,7 +79,7 @@ impl<'t> Overlay<'t> {
         self.option(ENCRYPTED_OPTION).is_some()
     }
 
-    /// The MTU that it needs between the machines.
+    /// Returns the MTU that the network needs between the machines.
     pub fn mtu(&self) -> u32 {
         let set = self.option(MTU_OPTION).and_then(|text| text.parse::<u32>().ok());
         set.filter(|mtu| *mtu > 0).unwrap_or(DEFAULT_MTU)
@@ -90,7 +90,7 @@ impl<'t> Overlay<'t> {
         VXLAN_HEADER_BYTES + if self.is_encrypted() { IPSEC_HEADER_BYTES } else { 0 }
     }
 
-    /// The MTU within its containers. IPsec pads packets to a multiple of four.
+    /// Returns the MTU inside the network's containers. IPsec pads packets to a multiple of four.
     pub fn packet_bytes(&self) -> u32 {
         let bytes = self.mtu().saturating_sub(self.header_bytes());
         if self.is_encrypted() { bytes - bytes % 4 } else { bytes }
@@ -101,7 +101,7 @@ impl<'t> Overlay<'t> {
         (self.is_encrypted(), self.mtu())
     }
 
-    /// The member with this node.
+    /// Finds the member of the network that has this node ID.
     pub fn member(&self, node_id: &str) -> Option<&Member<'t>> {
         let found = self.members.binary_search_by(|member| member.node.id.as_str().cmp(node_id));
         self.members.get(found.ok()?)

@@ -23,7 +23,8 @@ pub enum PluginKind {
 }
 
 impl PluginKind {
-    /// The name in a plugin's configuration and in a node's description.
+    /// Returns the name of this kind, as used in a plugin's configuration and in a node's
+    /// description.
     pub fn as_str(self) -> &'static str {
         match self {
             PluginKind::CsiController => "csicontroller",
@@ -32,13 +33,13 @@ impl PluginKind {
     }
 }
 
-/// The name as engines report it: `:latest` is the default tag.
+/// Returns a plugin's name as engines report it, with `:latest` added if it has no tag.
 pub fn tagged(name: &str) -> String {
     let last_part = name.rsplit('/').next().unwrap_or(name);
     if last_part.contains(':') { name.to_owned() } else { format!("{name}:latest") }
 }
 
-/// The name without the default registry and tag.
+/// Strips the default registry and the default tag from a plugin's name.
 pub fn short(name: &str) -> &str {
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
     name.strip_suffix(":latest").unwrap_or(name)
@@ -49,7 +50,8 @@ pub fn is_same(one: &str, other: &str) -> bool {
     short(one) == short(other)
 }
 
-/// The managers whose engine does not report the plugin. Engines report no legacy secret drivers.
+/// Returns the managers whose engine does not report the plugin. Engines report no legacy secret
+/// drivers.
 pub fn managers_without<'n>(
     nodes: impl Iterator<Item = &'n Node>,
     kind: PluginKind,
@@ -66,12 +68,12 @@ pub fn managers_without<'n>(
     nodes.filter(|node| is_manager(node) && !has_plugin(node)).collect()
 }
 
-/// The driver that has the value of a secret.
+/// Returns the name of the driver that provides a secret's value, if there is one.
 pub fn secret_driver(secret: &Secret) -> Option<&str> {
     Some(&secret.spec.as_ref()?.driver.as_ref()?.name)
 }
 
-/// The secrets of a task that have a driver, each once.
+/// Returns the task's secrets that have a driver, without duplicates.
 pub fn driver_secrets(tables: &Tables, task: &Task) -> Vec<Arc<Secret>> {
     let Some(container) = task.container() else { return Vec::new() };
     let all = container
@@ -84,7 +86,7 @@ pub fn driver_secrets(tables: &Tables, task: &Task) -> Vec<Arc<Secret>> {
     secrets
 }
 
-/// The plugins that these volumes and secrets name.
+/// Returns the plugins that these volumes and secrets use.
 pub fn in_use<'a>(
     volumes: impl Iterator<Item = &'a Volume>,
     secrets: impl Iterator<Item = &'a Secret>,

@@ -11,12 +11,12 @@ pub fn conflict(one: &PortConfig, other: &PortConfig) -> bool {
         && [one, other].iter().any(|port| port.publish_mode() != PublishMode::Host)
 }
 
-/// The protocol and the published number.
+/// Returns the protocol and the published port number, which together identify a port.
 pub fn key(port: &PortConfig) -> (i32, u32) {
     (port.protocol, port.published_port)
 }
 
-/// The ports whose number a spec names.
+/// Returns the ports for which a spec names the published number.
 pub fn asked(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
     spec.endpoint
         .iter()
@@ -24,7 +24,7 @@ pub fn asked(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
         .filter(|port| port.published_port != 0)
 }
 
-/// The ports that a service has asked for, or was given.
+/// Returns the published ports that a service has requested or was allocated.
 pub fn held(service: &Service) -> impl Iterator<Item = &PortConfig> {
     let given = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     service.spec.iter().flat_map(asked).chain(given.filter(|port| port.published_port != 0))

@@ -132,7 +132,8 @@ fn stacks_on<'t>(tables: &'t Tables, network: &Network) -> impl Iterator<Item = 
     services.map(|service| labels::stack(service)).filter(|stack| *stack != Some(proxy::STACK))
 }
 
-/// The tasks of a removed project may still run.
+/// Returns whether no stack and no task other than the proxy's uses the network. Tasks are checked
+/// too, because those of a removed project may still run.
 fn is_free(tables: &Tables, network: &Network) -> bool {
     let is_of_proxy = |task: &Task| {
         let mut labels = task.service_annotations.iter().map(|service| &service.labels);

@@ -67,7 +67,7 @@ impl Default for ProxySettings {
 }
 
 impl ProxySettings {
-    /// Those of a deployed proxy, with the defaults for what it lacks.
+    /// Reads the settings from the spec of a deployed proxy, with defaults for those that it lacks.
     pub fn of(spec: &ServiceSpec) -> ProxySettings {
         let Some(options) = TraefikOptions::of(spec) else { return ProxySettings::default() };
         // For Traefik, a number without a unit is in seconds.
@@ -139,7 +139,7 @@ pub fn is_network(name: &str) -> bool {
     name == STACK || crate::project_networks::is_name(name)
 }
 
-/// The senders whose forwarded headers any entry point of a Traefik believes.
+/// Returns the networks whose forwarded headers are trusted by any entry point of a Traefik.
 pub fn trusted_proxies(options: &TraefikOptions) -> Vec<IpNet> {
     let names = options.names_below("entrypoints").into_iter();
     let lists = names

@@ -11,7 +11,8 @@ pub fn shown(input: &str) -> String {
     }
 }
 
-/// Like [`shown`], without quotes: for texts of the stock managers, which clients match on.
+/// Formats the input like [`shown`], but without quotes. Use it for the stock managers' messages,
+/// which clients match on.
 pub fn bare(input: &str) -> String {
     match input.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{}…", input[..end].escape_debug()),

@@ -14,7 +14,7 @@ use crate::{https, task::state};
 /// Label of such a task. Its value is empty, or says why the task has been waiting for long.
 pub const AWAITS_PORT_LABEL: &str = "skep.awaits-port";
 
-/// The ports of the containers to which a proxy sends requests.
+/// Returns the container ports to which a proxy sends requests.
 pub fn ports(spec: &ServiceSpec) -> BTreeSet<u16> {
     if https::is_routed(spec) {
         return https::sites(spec).iter().map(|site| site.port(spec)).collect();
@@ -36,7 +36,7 @@ pub fn mark(task: &mut Task, spec: &ServiceSpec) {
     }
 }
 
-/// The value of the label, if the task runs and has it.
+/// Returns the value of the label that names the port that a running task is waiting for.
 pub fn awaited_port(task: &Task) -> Option<&str> {
     let value = task.annotations.as_ref()?.labels.get(AWAITS_PORT_LABEL)?;
     (state(task) == TaskState::Running as i32).then_some(value)

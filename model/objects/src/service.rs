@@ -35,8 +35,8 @@ pub fn is_global(service: &Service) -> bool {
     matches!(mode(service), Some(Mode::Global(_) | Mode::GlobalJob(_)))
 }
 
-/// The networks that the spec names for its tasks. Old clients put them into the service's part of
-/// the spec.
+/// Returns the networks that the spec names for its tasks. Old clients put them into the service's
+/// part of the spec.
 pub fn networks(service: &Service) -> &[NetworkAttachmentConfig] {
     let Some(spec) = &service.spec else { return &[] };
     match spec.task.as_ref().map(|task| &task.networks) {
@@ -78,7 +78,8 @@ pub fn is_being_updated(service: &Service) -> bool {
     phase != UpdatePhase::None && !phase.has_ended()
 }
 
-/// The settings for replacing tasks now: those for rollbacks during one, else those for updates.
+/// Returns the settings that now apply to replacing tasks: the rollback config during a rollback,
+/// and otherwise the update config.
 pub fn update_config(service: &Service) -> Option<&UpdateConfig> {
     let spec = service.spec.as_ref()?;
     match UpdatePhase::of(service) {
@@ -87,8 +88,9 @@ pub fn update_config(service: &Service) -> Option<&UpdateConfig> {
     }
 }
 
-/// The time that the spec allows for the replacement of one task: the drain delay and the stop
-/// grace period of the old one, and the start period of the new one. No deadline counts it.
+/// Returns the time that the spec allows for replacing one task: the drain delay and the stop grace
+/// period of the old task, and the start period of the new one. It does not count against any
+/// deadline.
 pub fn replacement_time(spec: &ServiceSpec) -> Duration {
     let leaving = ServiceSettings::of(spec).leaving_time().ok().flatten().unwrap_or_default();
     let Some(container) = spec.container() else { return leaving };

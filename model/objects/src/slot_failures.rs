@@ -15,7 +15,7 @@ const FAILURES_LABEL: &str = "skep.failures";
 /// Label of a task whose predecessors never ran: when the first of them was created.
 const STARTING_SINCE_LABEL: &str = "skep.starting-since";
 
-/// So many failures are kept. A slot that has them all keeps failing.
+/// The number of failures that are kept. A slot with this many counts as failing repeatedly.
 pub const FAILURES_MAX: usize = 3;
 /// Earlier failures are forgotten after this time without one.
 const FORGET_DELAY: Duration = Duration::from_secs(60 * 60);
@@ -44,7 +44,7 @@ pub fn inherit(new: &mut Task, earlier: &Task, now: SystemTime) {
     }
 }
 
-/// When the predecessors of the task crashed, the oldest first.
+/// Returns when the predecessors of the task crashed, the oldest first.
 pub fn failure_times(task: &Task) -> Vec<SystemTime> {
     times(task, FAILURES_LABEL).collect()
 }
@@ -84,7 +84,7 @@ mod tests {
         UNIX_EPOCH + Duration::from_secs(seconds)
     }
 
-    /// The task of a slot whose tasks have failed at these times, and never ran.
+    /// Builds the next task of a slot whose tasks have failed at these times, and never ran.
     fn after_failures(times: &[u64]) -> Task {
         let created = |seconds| Task {
             meta: Some(Meta { created_at: Some(at(seconds).into()), ..Default::default() }),

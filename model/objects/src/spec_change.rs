@@ -4,7 +4,7 @@ use skep_proto::{skep::SpecChange, swarmkit::ServiceSpec};
 
 use crate::{autoscale, dns_names::attachments, host_names, https_route, sticky};
 
-/// The spec that is stored when a service goes from `current` to `asked`.
+/// Builds the spec to store when a service changes from `current` to `asked`.
 pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChange) -> ServiceSpec {
     let (mut spec, replicas) = (asked.clone(), autoscale::replicas(current));
     if change == SpecChange::Rollback {
@@ -26,7 +26,7 @@ pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChang
     spec
 }
 
-/// The spec that is stored for a new service.
+/// Builds the spec to store for a new service.
 pub fn first_spec(asked: &ServiceSpec) -> ServiceSpec {
     let mut spec = asked.clone();
     sticky::mark(None, &mut spec);

@@ -82,7 +82,8 @@ fn writes_host_path(spec: &ServiceSpec) -> bool {
     written.filter_map(host_paths::source).any(|path| !host_paths::is_of_system(path))
 }
 
-/// The warning for an update that drops the label, where no pinned volume keeps the slots.
+/// Returns a warning if an update drops `skep.sticky` and no pinned volume keeps the slots on their
+/// nodes.
 pub fn dropped_label(current: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let mount = other_data(new.task.as_deref()).filter(|_| of_slot(new, 1).is_empty())?;
     let had_label = ServiceSettings::of(current).sticky.get() == Some(true);

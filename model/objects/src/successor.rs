@@ -20,7 +20,8 @@ pub fn mark(new: &mut Task, old: &Task) {
     labels.insert(REPLACES_LABEL.to_owned(), old.id.clone());
 }
 
-/// The task that runs until this one is prepared; `None` if this one is no successor.
+/// Returns the task that keeps running until this one is prepared, or `None` if this one is not a
+/// successor.
 pub fn predecessor(task: &Task) -> Option<TaskId> {
     if task.desired_state != TaskState::Preparing as i32 {
         return None;

@@ -52,7 +52,7 @@ impl<'a> Name<'a> {
         Name { repository, tag, digest }
     }
 
-    /// The image of a task, if the managers keep it.
+    /// Returns the name of a task's image, if the managers store that image.
     pub fn of_task(task: &'a TaskSpec) -> Option<Name<'a>> {
         task.container().and_then(|container| Name::of(&container.image))
     }
@@ -69,12 +69,12 @@ pub fn has_registry(image: &str) -> bool {
     image.split_once('/').is_none_or(|(host, _)| ![HOST, UNSENT_HOST].contains(&host))
 }
 
-/// The name for a spec.
+/// Formats the image reference for a spec, pinned to the image's digest.
 pub fn pinned(image: &SwarmImage, tag: &str) -> String {
     format!("{HOST}/{}:{tag}@{}", image.repository, image.digest)
 }
 
-/// The name for a message: with a tag, or else with the beginning of the digest.
+/// Formats the image's name for a message: with a tag, or else with the start of the digest.
 pub fn shown(image: &SwarmImage) -> String {
     match image.tags.first() {
         Some(tag) => format!("{}:{tag}", image.repository),
@@ -82,13 +82,13 @@ pub fn shown(image: &SwarmImage) -> String {
     }
 }
 
-/// The bytes of all its layers, which other images of the stack may share.
+/// Returns the total size of the image's layers, which other images of the stack may share.
 pub fn size_bytes(image: &SwarmImage) -> u64 {
     image.blobs.iter().fold(0, |sum, blob| sum.saturating_add(blob.size_bytes))
 }
 
-/// The first part of the repositories of a stack, and the folder of its files. No two stacks have
-/// the same.
+/// Returns the prefix of a stack's repositories, which also names the folder of its files. It is
+/// unique for each stack.
 pub fn namespace(stack: &str) -> String {
     if is_component(stack) && !stack.starts_with(ESCAPE) {
         return stack.to_owned();
@@ -96,7 +96,7 @@ pub fn namespace(stack: &str) -> String {
     format!("{ESCAPE}0{}", data_encoding::HEXLOWER.encode(stack.as_bytes()))
 }
 
-/// The repository of an image with this name. `stack` is empty for an image of no stack.
+/// Returns the repository of an image with this name. `stack` is empty for an image of no stack.
 pub fn repository(stack: &str, name: &str) -> String {
     if stack.is_empty() { name.to_owned() } else { format!("{}/{name}", namespace(stack)) }
 }
@@ -117,7 +117,7 @@ pub fn can_pull(node: &Node) -> bool {
         || [DAEMON_LABEL, IMAGES_LABEL].iter().all(|key| pairing::label(node, key).is_some())
 }
 
-/// The platform of a node, as images name it.
+/// Returns the platform of a node, with the architecture named as in images.
 pub fn platform_of(node: &Node) -> Option<Platform> {
     let Platform { os, architecture } = node.description.as_ref()?.platform.clone()?;
     let architecture = match architecture.as_str() {
@@ -127,7 +127,7 @@ pub fn platform_of(node: &Node) -> Option<Platform> {
     Some(Platform { os, architecture: architecture.to_owned() })
 }
 
-/// The platforms of these nodes, such as `linux/amd64`.
+/// Returns the platform names of these nodes, such as `linux/amd64`.
 pub fn platform_names<'n>(
     nodes: impl IntoIterator<Item = &'n Node>,
 ) -> std::collections::BTreeSet<String> {
@@ -143,7 +143,7 @@ pub fn parse_quota(text: &str) -> Result<u64, InvalidValue> {
     }
 }
 
-/// How much the images may take on each manager.
+/// Returns how much disk space the images may use on each manager.
 pub fn quota_bytes(tables: &Tables) -> u64 {
     let text = cluster::get(tables).and_then(|found| cluster::label(found, QUOTA_LABEL));
     text.and_then(|text| parse_quota(text).ok()).unwrap_or(DEFAULT_QUOTA_BYTES)

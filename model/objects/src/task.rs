@@ -23,13 +23,13 @@ const UNKNOWN_EXIT_CODE: i32 = -1;
 /// Restart delay if the policy has none (SwarmKit's default).
 const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 
-/// The observed state, as a number that can be compared. A task without a status is new.
+/// Returns the observed state as a number that can be compared. A task without a status is new.
 #[inline]
 pub fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
-/// The error in the task's status; empty if there is none.
+/// Returns the error in the task's status, or an empty string if there is none.
 pub fn status_error(task: &Task) -> &str {
     task.status.as_ref().map_or("", |status| &status.err)
 }
@@ -123,23 +123,23 @@ pub fn is_attachment(task: &Task) -> bool {
     matches!(runtime, Some(Runtime::Attachment(_)))
 }
 
-/// The typed id. Every stored task has a valid one.
+/// Parses the task's ID. Every stored task has a valid one.
 pub fn id(task: &Task) -> Option<TaskId> {
     task.id.parse().ok()
 }
 
-/// The creation time, as a sort key.
+/// Returns the task's creation time as a sort key.
 pub fn created_at(task: &Task) -> (i64, i32) {
     let created = task.meta.as_ref().and_then(|meta| meta.created_at);
     created.map_or((0, 0), |at| (at.seconds, at.nanos))
 }
 
-/// The value of one of the task's own labels.
+/// Returns the value of one of the task's own labels.
 pub fn label<'t>(task: &'t Task, name: &str) -> Option<&'t str> {
     task.annotations.as_ref()?.labels.get(name).map(String::as_str)
 }
 
-/// How long the replacement of this task waits.
+/// Returns how long the replacement of this task waits before it starts.
 pub fn restart_delay(task: &Task) -> Duration {
     let delay = task.spec.as_ref().and_then(|spec| spec.restart.as_ref()?.delay);
     delay.map_or(RESTART_DELAY_DEFAULT, |delay| delay.try_into().unwrap_or_default())

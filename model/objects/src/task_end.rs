@@ -53,7 +53,8 @@ pub fn record(old: &Task, new: &mut Task, was_node_away: bool) {
     }
 }
 
-/// For how long the task has been running, or was; zero only if it never ran, or that is unknown.
+/// Returns how long the task has been running, or ran. It is zero only if the task never ran, or
+/// the time is unknown.
 pub fn run_time(task: &Task, now: SystemTime) -> Duration {
     let between = |from, to| elapsed(from, to).max(Duration::from_millis(1));
     let Some(status) = &task.status else { return Duration::ZERO };
@@ -72,8 +73,8 @@ pub fn run_time(task: &Task, now: SystemTime) -> Duration {
     }
 }
 
-/// The time since a stored time of a task. One that was written under a wrong date counts as long
-/// ago. Otherwise it would stay recent until that date has come.
+/// Returns the time since a stored timestamp of a task. A timestamp far in the future was written
+/// under a wrong date, and counts as long ago. Otherwise it would stay recent until that date.
 pub fn elapsed(time: SystemTime, now: SystemTime) -> Duration {
     now.duration_since(time).unwrap_or_else(|ahead| {
         if ahead.duration() >= WRONG_DATE_MIN { ahead.duration() } else { Duration::ZERO }
@@ -159,12 +160,12 @@ pub fn has_crashed(task: &Task) -> bool {
     has_exited(task) && !(state(task) == TaskState::Complete as i32 && is_regular_run())
 }
 
-/// When the task reached its state, by the manager's clock, or else by the worker's.
+/// Returns when the task reached its state, by the manager's clock, or else by the worker's.
 pub fn status_time(task: &Task) -> SystemTime {
     system_time(task.status.as_ref().and_then(|status| status.applied_at.or(status.timestamp)))
 }
 
-/// When the task was created.
+/// Returns when the task was created.
 pub fn creation_time(task: &Task) -> SystemTime {
     system_time(task.meta.and_then(|meta| meta.created_at))
 }

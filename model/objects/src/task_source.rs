@@ -13,17 +13,17 @@ pub struct TaskSource<'a> {
 }
 
 impl<'a> TaskSource<'a> {
-    /// The current spec.
+    /// Selects the service's current spec.
     pub fn current(service: &'a Service) -> TaskSource<'a> {
         TaskSource { service, is_previous: false }
     }
 
-    /// The previous spec, which is the stable one during a canary update.
+    /// Selects the service's previous spec, which is the stable one during a canary update.
     pub fn previous(service: &'a Service) -> TaskSource<'a> {
         TaskSource { service, is_previous: true }
     }
 
-    /// The previous spec if the task was made from it, and otherwise the current one.
+    /// Selects the previous spec if the task was made from it, and otherwise the current one.
     pub fn of_task(service: &'a Service, task: &Task) -> TaskSource<'a> {
         let is_previous = service.previous_spec.is_some()
             && task.spec_version != service.spec_version
@@ -31,17 +31,17 @@ impl<'a> TaskSource<'a> {
         TaskSource { service, is_previous }
     }
 
-    /// The service that has the spec.
+    /// Returns the service that the spec belongs to.
     pub fn service(self) -> &'a Service {
         self.service
     }
 
-    /// The selected spec.
+    /// Returns the selected spec.
     pub fn spec(self) -> Option<&'a ServiceSpec> {
         if self.is_previous { &self.service.previous_spec } else { &self.service.spec }.as_ref()
     }
 
-    /// The version of the selected spec.
+    /// Returns the version of the selected spec.
     pub fn version(self) -> Option<Version> {
         if self.is_previous {
             self.service.previous_spec_version

@@ -28,7 +28,7 @@ impl<'r> Alternative<'r> {
     }
 }
 
-/// The alternatives of a rule; `None` if it cannot be read.
+/// Splits a Traefik rule into its alternatives. Returns `None` if it cannot be parsed.
 pub fn alternatives(rule: &str) -> Option<Vec<Alternative<'_>>> {
     nested_alternatives(rule, DEPTH_MAX)
 }
@@ -67,8 +67,7 @@ fn term_alternatives<'r>(term: &'r str, depth: usize) -> Option<Vec<Alternative<
     }
 }
 
-/// The host names of which a request must have one to match the rule; `None` if the rule does not
-/// ensure that.
+/// Returns the host names that the rule is limited to, or `None` if it may also match other hosts.
 pub fn hosts(rule: &str) -> Option<Vec<&str>> {
     nested_hosts(rule, DEPTH_MAX)
 }

@@ -34,8 +34,9 @@ pub fn has_routers(spec: &ServiceSpec) -> bool {
     !routers(spec).is_empty()
 }
 
-/// The names of the service's routers that have TLS at one of these proxies. Wildcards are left
-/// out: the names in the rule get their own certificates, unless the swarm has the wildcard.
+/// Returns the host names of the service's routers that have TLS at one of these proxies. Wildcards
+/// are left out: the names in the rule get their own certificates, unless the swarm has the
+/// wildcard.
 pub fn names(spec: &ServiceSpec, proxies: &[TraefikOptions]) -> Vec<TlsName> {
     if https::is_disabled(spec) {
         return Vec::new();

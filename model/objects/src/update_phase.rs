@@ -34,7 +34,7 @@ pub enum UpdatePhase {
 }
 
 impl UpdatePhase {
-    /// The phase of a service.
+    /// Returns the phase of the service's last update.
     pub fn of(service: &Service) -> UpdatePhase {
         match service.update_status.as_ref().map(|status| status.state()).unwrap_or_default() {
             _ if awaits_promotion(service) => UpdatePhase::AwaitsPromotion,
@@ -86,7 +86,7 @@ pub fn may_run_other_spec(service: &Service) -> bool {
     }
 }
 
-/// The error of the newest task that has failed since the service's last update began. In a
+/// Returns the error of the newest task that has failed since the service's last update began. In a
 /// paused update, only tasks of the new spec count: those of the old one may keep crashing.
 pub fn last_error<'t>(service: &Service, tasks: impl Iterator<Item = &'t Task>) -> Option<&'t str> {
     let started = service.update_status.as_ref()?.started_at?;

@@ -30,7 +30,8 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// The slot of a task.
+    /// Returns the task's slot as an owner of volumes. Returns `None` for the task of a job, and
+    /// for one that takes no volume from a group.
     pub fn of(task: &Task) -> Option<Owner> {
         let has_group = mounts(task.spec.as_deref()).iter().any(takes_member);
         (has_group && !is_of_job(task) && !service_name(task).is_empty())
@@ -56,7 +57,7 @@ pub fn takes_member(mount: &Mount) -> bool {
     mount.r#type() == Type::Cluster && mount.source.starts_with(GROUP_PREFIX)
 }
 
-/// The names of the slots that keep the volume.
+/// Returns the names of the slots that keep the volume.
 pub fn owners(volume: &Volume) -> impl Iterator<Item = &str> {
     let keys = volume.annotations().into_iter().flat_map(|annotations| annotations.labels.keys());
     keys.filter_map(|key| key.strip_prefix(KEPT_PREFIX))
@@ -71,8 +72,9 @@ fn targets<'v>(volume: &'v Volume, owner: &str) -> Option<&'v str> {
     volume.annotations()?.labels.get(&format!("{KEPT_PREFIX}{owner}")).map(String::as_str)
 }
 
-/// The member that a slot keeps for one of `all` its mounts: the one that it had at this target,
-/// or else one whose target has changed. `is_chosen` says whether an earlier mount has got it.
+/// Finds the group member that a slot keeps for `mount`, which is one of `all` its mounts: the
+/// member that it had at this target, or else one whose target has changed. `is_chosen` says
+/// whether an earlier mount already has a member.
 pub fn kept_member<'v>(
     members: impl Iterator<Item = &'v Volume>,
     owner: &str,
@@ -91,7 +93,7 @@ pub fn kept_member<'v>(
     ranked.min_by_key(|&(is_spare, member)| (is_spare, &member.id)).map(|(_, member)| member)
 }
 
-/// The slot whose claim keeps a mount that has no member yet from taking this one.
+/// Returns the slot whose claim on `member` prevents a mount without a member from taking it.
 pub fn reserved_for<'v>(member: &'v Volume, mount: &Mount) -> Option<&'v str> {
     let is_exclusive = match sharing(member) {
         Sharing::None => true,
@@ -127,7 +129,8 @@ pub fn is_allowed(
     })
 }
 
-/// The volume as a member that the task's slot keeps; `None` if nothing has to be recorded.
+/// Returns the volume with a claim of the task's slot recorded on it, or `None` if nothing has to
+/// be recorded.
 pub fn keep(
     volume: &Volume,
     task: &Task,

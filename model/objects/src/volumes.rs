@@ -19,12 +19,12 @@ pub struct Mounted {
     pub is_read_only: bool,
 }
 
-/// The volumes of a task.
+/// Returns the local volumes that a task mounts.
 pub fn of_task(task: &Task) -> Vec<Mounted> {
     mounted(task.spec.as_deref(), service_name(task), task.slot)
 }
 
-/// The volumes that a task in this slot gets.
+/// Returns the local volumes that a task in this slot mounts.
 pub fn of_slot(spec: &ServiceSpec, slot: u64) -> Vec<Mounted> {
     mounted(spec.task.as_deref(), spec_name(spec), slot)
 }
@@ -40,7 +40,7 @@ pub fn mounts_path(task: &Task, name: &str) -> bool {
     binds(task).any(|mount| data_names::contains(name, &mount.source))
 }
 
-/// The bind mounts of a task.
+/// Returns the bind mounts of a task.
 pub fn binds(task: &Task) -> impl Iterator<Item = &Mount> {
     mounts(task.spec.as_deref()).iter().filter(|mount| mount.r#type() == Type::Bind)
 }
@@ -54,7 +54,8 @@ pub fn has_driver_options(task: &Task, volume: &str) -> bool {
     })
 }
 
-/// The slots of a service at its present size. One that is scaled to 0 has its first slot.
+/// Returns the slots of a service at its present size. A service that is scaled to 0 still has its
+/// first slot.
 pub fn slots(spec: &ServiceSpec) -> std::ops::RangeInclusive<u64> {
     match spec.mode {
         Some(Mode::Replicated(mode)) => 1..=mode.replicas.max(1),
@@ -63,12 +64,12 @@ pub fn slots(spec: &ServiceSpec) -> std::ops::RangeInclusive<u64> {
     }
 }
 
-/// The name of a task's service.
+/// Returns the name of a task's service.
 pub fn service_name(task: &Task) -> &str {
     task.service_annotations.as_ref().map_or("", |annotations| &annotations.name)
 }
 
-/// The name in a service's spec.
+/// Returns the service name in a spec.
 pub fn spec_name(spec: &ServiceSpec) -> &str {
     spec.annotations.as_ref().map_or("", |annotations| &annotations.name)
 }
@@ -90,8 +91,8 @@ pub fn is_per_task(mount: &Mount) -> bool {
             || [".Task.ID", ".Task.Name"].iter().any(|field| mount.source.contains(field)))
 }
 
-/// The first mount with local data that only a sticky slot can keep: a writable bind mount, or a
-/// volume whose name depends on the node.
+/// Finds the first mount with local data that only a sticky slot can keep: a writable bind mount,
+/// or a volume whose name depends on the node.
 pub fn other_data(spec: Option<&TaskSpec>) -> Option<&Mount> {
     mounts(spec).iter().find(|mount| {
         is_local_data(mount) && !is_per_task(mount) && name(mount, "service", 1).is_none()
@@ -112,7 +113,8 @@ fn mounted(spec: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<Mounted> {
     mounts(spec).iter().filter_map(volume).collect()
 }
 
-/// The name of a mounted local volume, if the managers can know it.
+/// Returns the name of a mounted local volume with its templates expanded, if the managers can know
+/// it.
 pub fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
     if mount.r#type() != Type::Volume || !is_local_data(mount) {
         return None;

@@ -19,14 +19,14 @@ use crate::{
 /// The most unknown labels that get a warning.
 const UNKNOWN_MAX: usize = 10;
 
-/// Only so many characters of a label are compared with the known ones.
+/// The number of characters of a label that are compared with the known labels.
 const COMPARED_CHARS_MAX: usize = 64;
 
 /// The warning for a service that may lose its data.
 pub const MAY_LOSE_DATA: &str = "a task may start on another node, without its local data; set the label skep.sticky=true, \
     or skep.local-data=disposable if the data is not needed";
 
-/// The warnings that follow from the spec alone.
+/// Returns the warnings that follow from the spec alone.
 pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings: Vec<String> = unknown_labels(spec).take(UNKNOWN_MAX).collect();
     warnings.extend(SETTINGS.iter().filter_map(|setting| without_effect(spec, setting)));
@@ -147,7 +147,8 @@ fn two_writers(spec: &ServiceSpec) -> Option<String> {
     ))
 }
 
-/// The replicas of a sticky service are meant to have a volume each.
+/// Warns if replicas of a sticky service may write to the same volume. Each is meant to have its
+/// own.
 fn replicas_on_one_volume(spec: &ServiceSpec) -> Option<String> {
     let has_replicas = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas > 1);
     if !has_replicas || has_one_per_node(spec) || crate::sticky::label(spec) != Some(true) {

@@ -26,7 +26,7 @@ const SLOTS_MAX: usize = 1000;
 /// The most warnings about one service.
 const WARNINGS_MAX: usize = 10;
 
-/// The volumes of all slots of a service. A name may occur several times.
+/// Returns the local volumes of all slots of a service. A name may occur several times.
 pub fn mounted_volumes(spec: &ServiceSpec) -> Vec<Mounted> {
     let differ_by_slot =
         mounts(spec.task.as_deref()).iter().any(|mount| mount.source.contains(".Task.Slot"));
@@ -34,8 +34,8 @@ pub fn mounted_volumes(spec: &ServiceSpec) -> Vec<Mounted> {
     slots(spec).take(count).flat_map(|slot| of_slot(spec, slot)).collect()
 }
 
-/// The volumes that the tasks of a service write to, now or at their next run. A service with 0
-/// replicas has none.
+/// Returns the volumes that the tasks of a service write to, now or at their next run. A service
+/// with 0 replicas has none.
 pub fn written_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
     let gets_tasks = match spec.mode {
         // swarm-cronjob runs a service whatever its replicas.
@@ -46,7 +46,7 @@ pub fn written_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
     if gets_tasks { writable(mounted_volumes(spec)) } else { BTreeSet::new() }
 }
 
-/// The volumes that a task writes to.
+/// Returns the volumes that a task writes to.
 pub fn written_by_task(task: &Task) -> BTreeSet<String> {
     writable(of_task(task))
 }
@@ -107,7 +107,7 @@ impl<'a> Writers<'a> {
         Writers { tables, by_volume }
     }
 
-    /// The first of them that a service with this spec would write beside, and does not yet.
+    /// Finds the first other writer with which a service with this spec would newly share a volume.
     pub fn first_beside(&self, spec: &ServiceSpec) -> Option<OtherWriter<'a>> {
         self.candidates(spec).into_iter().find_map(|other| self.new_pair(spec, other))
     }
@@ -132,7 +132,8 @@ impl<'a> Writers<'a> {
             .collect()
     }
 
-    /// The other services that write to a volume with one of the spec's names, ordered by name.
+    /// Returns the other services that write to a volume of the same name as `spec` does, ordered
+    /// by name.
     fn candidates(&self, spec: &ServiceSpec) -> Vec<&'a ServiceSpec> {
         let mut by_name = BTreeMap::new();
         for volume in written_beside_others(spec) {
@@ -168,7 +169,7 @@ fn written_beside_others(spec: &ServiceSpec) -> BTreeSet<String> {
     if stops_others || is_one_off { BTreeSet::new() } else { written_volumes(spec) }
 }
 
-/// The spec that the service with the name of `spec` has now.
+/// Returns the stored spec of the service that has the same name as `spec`.
 fn current_spec<'t>(tables: &'t Tables, spec: &ServiceSpec) -> Option<&'t ServiceSpec> {
     tables.find_one::<Service>(By::Name(spec_name(spec).to_owned()))?.spec.as_ref()
 }

@@ -60,7 +60,8 @@ pub fn admit(
     Ok(if is_checked { Admission::Assign } else { Admission::Ask(Question::Volumes) })
 }
 
-/// The task's volumes that are pinned on this node, and whose data it may be able to identify.
+/// Returns the task's volumes that are pinned on this node, and whose data the node may be able to
+/// identify.
 pub fn pins_to_check(tables: &Tables, task: &Task, node: NodeId) -> Vec<String> {
     let has_skepd = || tables.get::<Node>(&node).is_some_and(|node| partner_id(node).is_some());
     let has_id = |pin: &VolumePin| pin.data.as_ref().is_some_and(|data| !data.id.is_empty());

@@ -4,7 +4,7 @@ use skep_proto::{ids::NodeId, skep::VolumeCopy, swarmkit::Node};
 use skep_records::{ReadError, RecordError, delete, delete_damaged, repair};
 use skep_store::{Tables, Tx};
 
-/// The record of a volume on a node.
+/// Reads the record of a volume's copy on a node.
 pub fn get(tables: &Tables, name: &str, node_id: &str) -> Result<Option<VolumeCopy>, ReadError> {
     skep_records::get(tables, &[name, node_id])
 }
@@ -14,12 +14,12 @@ pub fn is_old(tables: &Tables, name: &str, node_id: &str) -> Result<bool, ReadEr
     Ok(get(tables, name, node_id)?.is_some_and(|copy| copy.is_old))
 }
 
-/// The volume and the node of each record, readable or not.
+/// Returns the volume name and the node ID of each copy record, readable or not.
 pub fn keys(tables: &Tables) -> impl Iterator<Item = [String; 2]> {
     skep_records::keys::<VolumeCopy>(tables, &[]).filter_map(|key| key.try_into().ok())
 }
 
-/// The nodes that have a volume of this name, apart from those with a known old copy.
+/// Returns the nodes that have a volume of this name, except those whose copy is known to be old.
 pub fn holders<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t Node> + use<'t> {
     skep_records::keys::<VolumeCopy>(tables, &[name]).filter_map(|key| {
         let [name, node_id] = key.as_slice() else { return None };
@@ -28,7 +28,7 @@ pub fn holders<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t N
     })
 }
 
-/// The holder of a volume, if exactly one is allowed.
+/// Returns the node that has the volume, if exactly one allowed node has it.
 pub(crate) fn only_holder(
     tables: &Tables,
     name: &str,

@@ -26,7 +26,7 @@ use crate::{DataWait, pins};
 pub const NO_REPOSITORY: &str = "its volumes get no backups, because the swarm has no repository; \
     an administrator adds one with 'skep backup repository add --password-file FILE URL'";
 
-/// The warning for a local volume that has the name of a cluster volume.
+/// Formats the warning for a local volume that has the name of a cluster volume.
 pub fn not_the_cluster_volume(name: &str) -> String {
     format!("it mounts a local volume {name}, not the cluster volume; set type=cluster for that")
 }
@@ -38,7 +38,8 @@ pub struct DataWarnings<'a> {
 }
 
 impl<'a> DataWarnings<'a> {
-    /// The specs in `planned` replace the stored ones of the same names.
+    /// Indexes the services by the volumes that they mount. The specs in `planned` replace the
+    /// stored ones of the same names.
     pub fn new(tables: &'a Tables, planned: impl IntoIterator<Item = &'a ServiceSpec>) -> Self {
         let stored = tables.all::<Service>().filter_map(|service| service.spec.as_ref());
         let specs: BTreeMap<_, _> =
@@ -62,7 +63,7 @@ impl<'a> DataWarnings<'a> {
             && self.nodes(spec).nth(1).is_some()
     }
 
-    /// The warnings about the volumes of a spec.
+    /// Returns the warnings about the volumes of a spec.
     pub fn of_volumes(&self, spec: &ServiceSpec) -> Vec<String> {
         let warning = |Mounted { name, .. }| {
             if self.tables.find_one::<Volume>(By::Name(name.clone())).is_some() {
@@ -113,7 +114,8 @@ impl<'a> DataWarnings<'a> {
         }
     }
 
-    /// The volumes that a service shares with another, although nothing keeps it on one node.
+    /// Returns the volumes that a service shares with another, although nothing keeps it on one
+    /// node.
     pub fn split_volumes(&self, spec: &ServiceSpec) -> Vec<String> {
         if !self.may_lose_data(spec) {
             return Vec::new();
@@ -152,7 +154,7 @@ impl<'a> DataWarnings<'a> {
         is_sticky_in(|| cluster::get(self.tables).map(|cluster| &**cluster), spec)
     }
 
-    /// The nodes that the constraints allow.
+    /// Returns the nodes that run tasks and match the spec's constraints.
     fn nodes(&self, spec: &ServiceSpec) -> impl Iterator<Item = &'a Node> {
         let constraints = spec.task.as_deref().map(Constraints::of).unwrap_or_default();
         let runs_tasks =

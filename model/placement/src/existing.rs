@@ -31,8 +31,8 @@ impl Host {
     }
 }
 
-/// The nodes on which the volume is pinned, else used, else present. `is_meant` may choose among
-/// several pins.
+/// Returns the nodes on which the volume is pinned, or else in use, or else present. If `is_meant`
+/// accepts any pins, only those count.
 pub fn hosts(
     tables: &Tables,
     name: &str,
@@ -52,7 +52,7 @@ pub fn hosts(
     Ok(ids.iter().map(|id| Host::of_node(tables, id)).collect())
 }
 
-/// The nodes on which tasks use the volume now, apart from those of global services.
+/// Returns the nodes on which tasks use the volume now. Tasks of global services do not count.
 pub fn nodes_in_use(tables: &Tables, name: &str) -> BTreeSet<String> {
     let services = tables.all::<Service>().filter(|service| !is_global(service));
     let tasks = services.flat_map(|service| tasks_of(tables, service));
@@ -62,7 +62,7 @@ pub fn nodes_in_use(tables: &Tables, name: &str) -> BTreeSet<String> {
     users.map(|task| task.node_id.clone()).collect()
 }
 
-/// The volume and the node of each pin and each copy, readable or not.
+/// Returns the volume name and the node ID of each pin and each copy, readable or not.
 pub fn keys(tables: &Tables) -> BTreeSet<[String; 2]> {
     let pins = skep_records::keys::<VolumePin>(tables, &[]).filter_map(|key| key.try_into().ok());
     pins.chain(copies::keys(tables)).collect()

@@ -17,7 +17,7 @@ pub enum Step {
     Mark(DataMark),
 }
 
-/// The next step for a pin with this `data`.
+/// Decides the next step for a pin that records `data`, given what was `found` on its node.
 pub fn next(data: Option<&PinnedData>, found: &FoundData) -> Step {
     let is_new = data.is_none_or(|data| data.state() == State::AcceptedEmpty);
     if is_new && !found.exists {
@@ -51,7 +51,8 @@ fn accepted(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
     }
 }
 
-/// Only the copy that the move has made or left becomes the next generation.
+/// Returns the step that marks the found copy as the next generation, but only if it is the copy
+/// that the move has made or left.
 fn raised(pinned: &PinnedData, found: Option<&DataMark>) -> Option<Step> {
     found.is_some_and(|found| supersedes(pinned, found)).then(|| Step::Mark(mark(pinned)))
 }
@@ -89,7 +90,8 @@ fn compared(pinned: &PinnedData, found: &FoundData) -> PinnedData {
     }
 }
 
-/// The data of the pin with the higher of both generations, and with the mark's ID if it has none.
+/// Merges a mark into the pin's data: takes the higher generation, and the mark's ID if the pin has
+/// none.
 fn after(pinned: &PinnedData, mark: &DataMark) -> PinnedData {
     let id = if pinned.id.is_empty() { &mark.id } else { &pinned.id };
     PinnedData { id: id.clone(), generation: pinned.generation.max(mark.generation), ..*pinned }

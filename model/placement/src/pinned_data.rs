@@ -54,15 +54,15 @@ pub fn in_state(data: &PinnedData, state: State) -> PinnedData {
     PinnedData { state: state.into(), ..data.clone() }
 }
 
-/// The next generation of the data. It is at least the time in seconds, so that a swarm that was
-/// restored from a backup does not use a generation twice.
+/// Returns the data with its next generation. The generation is at least the time in seconds, so
+/// that a swarm that was restored from a backup does not use one twice.
 pub fn raised(data: Option<&PinnedData>, state: State, now: Timestamp) -> PinnedData {
     let PinnedData { id, generation, .. } = data.cloned().unwrap_or_default();
     let generation = generation.saturating_add(1).max(now.seconds.try_into().unwrap_or(0));
     PinnedData { id, generation, state: state.into() }
 }
 
-/// The mark of a node that has this data.
+/// Returns the mark that identifies this data on a node.
 pub fn mark(data: &PinnedData) -> DataMark {
     DataMark { id: data.id.clone(), generation: data.generation, is_old: false }
 }
@@ -88,7 +88,7 @@ pub fn obstacle(pin: &VolumePin) -> Option<Obstacle> {
     state(pin).and_then(|state| obstacle_in(pin, state))
 }
 
-/// The obstacle of a pin in this state.
+/// Returns why no task may start on a pin in this state, or `None` if tasks may start.
 pub fn obstacle_in(pin: &VolumePin, state: State) -> Option<Obstacle> {
     let VolumePin { name, hostname, .. } = pin;
     let fill = format!(

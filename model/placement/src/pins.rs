@@ -19,12 +19,12 @@ use skep_store::{By, StoreError, Tables, Tx};
 
 use crate::{pinned_data, sticky_slots};
 
-/// The pin of a volume on a node.
+/// Reads the pin of a volume on a node.
 pub fn get(tables: &Tables, name: &str, node_id: &str) -> Result<Option<VolumePin>, ReadError> {
     skep_records::get(tables, &[name, node_id])
 }
 
-/// The pins of a volume, in the order of the slots that have made them.
+/// Reads the pins of a volume, in the order of the slots that created them.
 pub fn of_volume(tables: &Tables, name: &str) -> Result<Vec<VolumePin>, ReadError> {
     let mut pins: Vec<VolumePin> = list(tables, &[name]).collect::<Result<_, _>>()?;
     pins.sort_by_key(|pin| pin.slot);
@@ -83,12 +83,12 @@ pub fn add_for_task(tx: &mut Tx, task: &Task, node_id: &str) -> Result<(), Recor
     })
 }
 
-/// The pins of all volumes.
+/// Reads the pins of all volumes.
 pub fn all(tables: &Tables) -> impl Iterator<Item = Result<VolumePin, ReadError>> {
     list(tables, &[])
 }
 
-/// The readable pins of all volumes. The tasks of the others wait.
+/// Returns the readable pins of all volumes. Tasks whose pin is unreadable wait.
 pub fn readable(tables: &Tables) -> impl Iterator<Item = VolumePin> {
     list_readable(tables, &[])
 }
@@ -124,7 +124,8 @@ pub fn relocate(tx: &mut Tx, pin: &VolumePin, to: Option<NodeId>) -> Result<(), 
     slots.iter().try_for_each(|record| sticky_slots::set(tx, &record.service_name, record.slot, to))
 }
 
-/// The sticky slots that follow a pin. A slot with other local data is not released with it.
+/// Returns the sticky slots that move or are released with a pin. A slot with other local data is
+/// not released with it.
 fn dependent_slots(
     tables: &Tables,
     pin: &VolumePin,

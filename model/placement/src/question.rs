@@ -20,19 +20,20 @@ const CHECKED: &str = "checked";
 /// A question about a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Which node has its host paths? The answer may name another node than the proposed one.
+    /// Which node has the task's host paths? The answer may name another node than the proposed
+    /// one.
     Paths,
     /// Does the node have the data that the pins name? The answer is in the state of the pins.
     Volumes,
 }
 
 impl Question {
-    /// The node in the question or its answer, until the task is assigned.
+    /// Returns the node that the question or its answer names, until the task is assigned.
     pub fn node(self, task: &Task) -> Option<NodeId> {
         self.word(task, 0).filter(|_| !self.was_skipped(task))?.parse().ok()
     }
 
-    /// The proposed node, while the task waits for an answer.
+    /// Returns the proposed node while the task waits for an answer.
     pub fn open(self, task: &Task) -> Option<NodeId> {
         let is_open = match self {
             Question::Paths => {
@@ -104,7 +105,7 @@ impl Question {
         if self == Question::Paths { "skep.path-check" } else { "skep.data-check" }
     }
 
-    /// The `RESULT` for a node that could not be asked.
+    /// Returns the `RESULT` word for a node that could not be asked.
     fn skipped(self) -> &'static str {
         if self == Question::Paths { "unchecked" } else { "skipped" }
     }

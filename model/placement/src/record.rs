@@ -114,8 +114,8 @@ pub fn slot(
     Ok(())
 }
 
-/// The node that has the data of a sticky slot: the one that runs its task, else the recorded one,
-/// else that of the last of its `tasks`, which are sorted by age.
+/// Returns the node that has the data of a sticky slot: the one that runs its task, else the
+/// recorded one, else that of the last of its `tasks`, which are sorted by age.
 pub fn last_node(
     tables: &Tables,
     service: &Service,

@@ -8,7 +8,7 @@ use skep_store::{Tables, Tx};
 /// The host paths of earlier specs that a slot remembers, for rollbacks.
 const FORMER_PATHS_MAX: usize = 32;
 
-/// The record of a slot.
+/// Reads the record of a sticky slot.
 pub fn get(
     tables: &Tables,
     service_name: &str,
@@ -17,7 +17,7 @@ pub fn get(
     skep_records::get(tables, &slot_key(service_name, slot))
 }
 
-/// The records of a service, by slot.
+/// Reads the slot records of a service, ordered by slot.
 pub fn list(tables: &Tables, service_name: &str) -> Result<Vec<StickySlot>, ReadError> {
     let mut slots: Vec<StickySlot> =
         skep_records::list(tables, &[&service_name.to_lowercase()]).collect::<Result<_, _>>()?;
@@ -25,12 +25,12 @@ pub fn list(tables: &Tables, service_name: &str) -> Result<Vec<StickySlot>, Read
     Ok(slots)
 }
 
-/// The slots of a service that have a record, readable or not, in ascending order.
+/// Returns the slots of a service that have a record, readable or not, in ascending order.
 pub fn numbers(tables: &Tables, service_name: &str) -> Vec<u64> {
     skep_records::numbers::<StickySlot>(tables, &[&service_name.to_lowercase()])
 }
 
-/// The readable records of all services.
+/// Returns the readable slot records of all services.
 pub fn readable(tables: &Tables) -> impl Iterator<Item = StickySlot> {
     list_readable(tables, &[])
 }

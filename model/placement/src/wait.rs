@@ -22,7 +22,7 @@ pub enum DataWait {
     /// A record cannot be read.
     #[error("{NODE_UNKNOWN}: {0}")]
     Unreadable(#[from] ReadError),
-    /// Its data is on several nodes.
+    /// The task's data is on several nodes.
     #[error(
         "{FOR_VOLUME} {}, which is pinned on {}, apart from its other data; see 'skep volume move --help', or \
          'skep volume pin --add' for a second volume of that name", .0.name, .0.hostname
@@ -77,7 +77,7 @@ pub enum DataWait {
 }
 
 impl DataWait {
-    /// The reason, for a sentence that names the data group itself.
+    /// Formats the reason for use in a sentence that already names the data group.
     pub fn cause(&self) -> String {
         if let DataWait::Group(split) = self { split.to_string() } else { self.to_string() }
     }

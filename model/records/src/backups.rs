@@ -66,7 +66,7 @@ impl Typed for BackupStatus {
     }
 }
 
-/// The repository, if one was added.
+/// Reads the backup repository, if one was added.
 pub fn repository(tables: &Tables) -> Result<Option<BackupRepository>, ReadError> {
     get(tables, &[SINGLE])
 }
@@ -78,35 +78,37 @@ pub fn policy(tables: &Tables, service: &Service) -> Option<BackupPolicy> {
     (!policy.is_default || has_repository()).then_some(policy)
 }
 
-/// The name of this swarm in repositories, and then its names before each restore.
+/// Returns this swarm's current name in backup repositories, followed by its names before each
+/// restore.
 pub fn lineage(tables: &Tables) -> Result<Vec<String>, ReadError> {
     let stored = get::<BackupLineage>(tables, &[SINGLE])?.filter(|found| !found.swarms.is_empty());
     let first = || vec![cluster::get(tables).map(|found| found.id.clone()).unwrap_or_default()];
     Ok(stored.map_or_else(first, |lineage| lineage.swarms))
 }
 
-/// Which backups under one of its names this swarm has made.
+/// Reads the record of which backups this swarm has made under the name `swarm`.
 pub fn writers(tables: &Tables, swarm: &str) -> Result<BackupWriters, ReadError> {
     let none = || BackupWriters { swarm: swarm.to_owned(), ..Default::default() };
     Ok(get(tables, &[swarm])?.unwrap_or_else(none))
 }
 
-/// The readable runs, the oldest first.
+/// Returns the readable backup runs, the oldest first.
 pub fn runs(tables: &Tables) -> Vec<BackupRun> {
     crate::runs::all(tables)
 }
 
-/// The readable runs that have not ended, the oldest first.
+/// Returns the readable backup runs that have not ended, the oldest first.
 pub fn open_runs(tables: &Tables) -> Vec<BackupRun> {
     crate::runs::open(tables)
 }
 
-/// The readable statuses.
+/// Returns the readable backup statuses.
 pub fn statuses(tables: &Tables) -> Vec<BackupStatus> {
     list_readable(tables, &[]).collect()
 }
 
-/// Only volumes and drills have a name and a slot. That of a drill is the name of its service.
+/// Builds the key of a backup status. Only volumes and drills have a name and a slot. A drill has
+/// the name of its service.
 pub fn status_key(kind: Kind, name: &str, slot: u64) -> Vec<String> {
     match kind {
         Kind::Volumes | Kind::Drill => {
@@ -116,12 +118,13 @@ pub fn status_key(kind: Kind, name: &str, slot: u64) -> Vec<String> {
     }
 }
 
-/// The slot under which a pinned volume is backed up.
+/// Returns the slot under which a pinned volume is backed up.
 pub fn slot_of(pin: &VolumePin) -> u64 {
     pin.slot.max(1)
 }
 
-/// The status of a pinned volume, if it has or had the label and is readable. For hints.
+/// Returns the backup status of a pinned volume, if it has or had the backup label and the record
+/// is readable. Meant for hints.
 pub fn status_of(tables: &Tables, pin: &VolumePin) -> Option<BackupStatus> {
     get_readable(tables, &status_key(Kind::Volumes, &pin.name, slot_of(pin)))
 }
@@ -132,8 +135,8 @@ pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
         .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
 }
 
-/// The status without its schedule and its failures. Damage stays until a check has passed, and a
-/// failed drill until another one has.
+/// Clears the schedule and the failures of a status. Damage stays until a check has passed, and a
+/// failed drill until another drill has passed.
 pub fn unscheduled(status: BackupStatus) -> BackupStatus {
     let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
     if status.is_damaged || status.failure() == BackupFailure::Unusable {

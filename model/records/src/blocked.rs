@@ -40,7 +40,7 @@ pub fn digest(task: &Task) -> Vec<u8> {
     aws_lc_rs::digest::digest(&SHA256, &encoded).as_ref().to_vec()
 }
 
-/// The entry that blocks this task.
+/// Finds the entry that blocks this task's spec.
 pub fn find(tables: &Tables, task: &Task) -> Result<Option<BlockedSpec>, ReadError> {
     let Some(service) = &task.service_annotations else { return Ok(None) };
     let Some(stack) = service.labels.get(STACK) else { return Ok(None) };
@@ -48,7 +48,7 @@ pub fn find(tables: &Tables, task: &Task) -> Result<Option<BlockedSpec>, ReadErr
     Ok(specs.find(|spec| spec.service_name == service.name && spec.digest == digest(task)))
 }
 
-/// Why this task must not get a node.
+/// Returns why this task must not get a node, or `None` if it is not blocked.
 pub fn reason(tables: &Tables, task: &Task) -> Option<String> {
     Some(match find(tables, task).transpose()? {
         Ok(spec) => format!(

@@ -21,7 +21,8 @@ impl Typed for Canary {
     }
 }
 
-/// The canary update of a service. One that a stock or older leader has overtaken does not count.
+/// Reads the canary update of a service. One that a stock or older leader has superseded does not
+/// count.
 pub fn get(tables: &Tables, service: &Service) -> Result<Option<Canary>, ReadError> {
     if !labels::has(service, labels::CANARY) || service.previous_spec.is_none() {
         return Ok(None);
@@ -44,7 +45,7 @@ pub fn is_in_progress(tables: &Tables, service: &Service) -> bool {
     get(tables, service) != Ok(None)
 }
 
-/// The services with a canary update, or with an unreadable record of one.
+/// Returns the services with a canary update, or with an unreadable record of one.
 pub fn services(tables: &Tables) -> impl Iterator<Item = &Arc<Service>> {
     let ids = keys::<Canary>(tables, &[]).flatten();
     let services = ids.filter_map(|id| tables.get_text::<Service>(&id));

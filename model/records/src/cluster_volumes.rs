@@ -15,7 +15,7 @@ impl Typed for ClusterVolumeRecord {
     }
 }
 
-/// The record of a volume; an empty one if none is stored.
+/// Reads the record of a cluster volume, or returns an empty one if none is stored.
 pub fn get(tables: &Tables, volume_id: &str) -> Result<ClusterVolumeRecord, ReadError> {
     let empty = || ClusterVolumeRecord { volume_id: volume_id.to_owned(), ..Default::default() };
     Ok(crate::get(tables, &[volume_id])?.unwrap_or_else(empty))

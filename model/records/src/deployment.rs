@@ -34,12 +34,12 @@ impl Typed for DeploymentFiles {
     }
 }
 
-/// The key of a deployment, and of its files.
+/// Builds the key of a deployment, which is also the key of its files.
 pub fn key(stack: &str, number: u64) -> Vec<String> {
     vec![stack.to_owned(), number.to_string()]
 }
 
-/// The key of a part.
+/// Builds the key of one part of the content with this digest.
 pub fn part_key(stack: &str, content_digest: &str, index: u32) -> Vec<String> {
     vec![stack.to_owned(), content_digest.to_owned(), index.to_string()]
 }

@@ -22,7 +22,7 @@ impl Typed for EngineKeys {
     }
 }
 
-/// The record of a node, if it has a readable one.
+/// Returns the engine keys record of a node, if it has a readable one.
 pub fn get(tables: &Tables, node_id: &str) -> Option<EngineKeys> {
     crate::get_readable(tables, &[node_id])
 }

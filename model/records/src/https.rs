@@ -60,12 +60,12 @@ pub fn is_of_dashboard(tables: &Tables, name: &str) -> bool {
     stored::<DashboardRoute>(tables, &[name]).is_some()
 }
 
-/// The swarm's account.
+/// Reads the swarm's ACME account.
 pub fn account(tables: &Tables) -> Result<Option<AcmeAccount>, ReadError> {
     get(tables, &[""; 0])
 }
 
-/// The record of exactly this name.
+/// Reads the certificate record for exactly this host name.
 pub fn certificate(tables: &Tables, name: &str) -> Result<Option<SiteCertificate>, ReadError> {
     get(tables, &[name])
 }

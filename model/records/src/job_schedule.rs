@@ -27,7 +27,7 @@ pub fn get(tables: &Tables, service_id: &str) -> Result<JobSchedule, ReadError> 
     Ok(crate::get(tables, &[service_id])?.unwrap_or_default())
 }
 
-/// The current iteration of a job.
+/// Returns the current iteration of a job.
 pub fn iteration(service: &Service) -> u64 {
     service.job_status.and_then(|status| status.job_iteration).map_or(0, |version| version.index)
 }
@@ -48,7 +48,7 @@ pub fn is_idle(tables: &Tables, service: &Service) -> bool {
         }
 }
 
-/// The last run that has failed.
+/// Finds the job's most recent failed run.
 pub fn last_failure(record: &JobSchedule) -> Option<&JobRun> {
     record.runs.iter().rfind(|run| run.state().is_failure())
 }

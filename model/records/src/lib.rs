@@ -96,8 +96,8 @@ pub fn is_confidential(kind: &str) -> bool {
     .contains(&kind)
 }
 
-/// The name of the resource with this key: `KIND/first/second/`. Names are unique without case, so
-/// capitals are escaped.
+/// Builds the name of the resource with this key: `KIND/first/second/`. Resource names are
+/// case-insensitive, so capitals are escaped.
 pub fn name<T: Typed>(key: &[impl AsRef<str>]) -> String {
     let mut name = format!("{}/", T::KIND);
     for element in key {

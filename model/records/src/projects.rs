@@ -25,8 +25,8 @@ impl Typed for StackVariables {
     }
 }
 
-/// The record of a stack. A damaged one counts as absent, like that of a stack from an older
-/// version: `skep up` then compares the project with the running services.
+/// Reads the project record of a stack. A damaged one counts as absent, as for a stack from an
+/// older version: `skep up` then compares the project with the running services.
 pub fn record(tables: &Tables, stack: &str) -> Result<Option<ProjectRecord>, ReadError> {
     match crate::get(tables, &[stack]) {
         Err(ReadError::Damaged(_)) => Ok(None),

@@ -21,7 +21,8 @@ impl Typed for ProvenSpec {
     }
 }
 
-/// The record of a service; `None` if no spec has proved itself under a leader that records that.
+/// Reads the proven spec of a service. Returns `None` if no spec has proved itself under a leader
+/// that records proven specs.
 pub fn get(tables: &Tables, service_id: &str) -> Result<Option<ProvenSpec>, ReadError> {
     crate::get(tables, &[service_id])
 }

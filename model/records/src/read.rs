@@ -31,7 +31,7 @@ impl<T: Default> ReadResult<T> for Result<T, ReadError> {
     }
 }
 
-/// The resource that holds the object with this key.
+/// Finds the resource that holds the object with this key.
 pub fn stored<'t, T: Typed>(
     tables: &'t Tables,
     key: &[impl AsRef<str>],
@@ -39,12 +39,12 @@ pub fn stored<'t, T: Typed>(
     tables.find_one(By::Name(name::<T>(key)))
 }
 
-/// The object with this key.
+/// Reads the object with this key.
 pub fn get<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Result<Option<T>, ReadError> {
     stored::<T>(tables, key).map(|resource| decode(resource)).transpose()
 }
 
-/// The objects whose key begins with these elements.
+/// Reads the objects whose key begins with the elements in `group`.
 pub fn list<'t, T: Typed>(
     tables: &'t Tables,
     group: &[&str],
@@ -52,13 +52,13 @@ pub fn list<'t, T: Typed>(
     tables.find::<Resource>(By::NamePrefix(name::<T>(group))).map(|resource| decode(resource))
 }
 
-/// The object with this key; `None` also if it is unreadable. Use it only where that is the safe
-/// side, as in a hint or a metric.
+/// Reads the object with this key, and treats an unreadable one as absent. Use it only where that
+/// is safe, as in a hint or a metric.
 pub fn get_readable<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Option<T> {
     decode(stored::<T>(tables, key)?).ok()
 }
 
-/// The objects of a group, without the unreadable ones. Use it only where that is the safe side:
+/// Reads the objects of a group, and skips the unreadable ones. Use it only where that is safe:
 /// never to decide that something may be deleted, replaced or left out.
 pub fn list_readable<'t, T: Typed>(
     tables: &'t Tables,
@@ -67,7 +67,7 @@ pub fn list_readable<'t, T: Typed>(
     list(tables, group).flatten()
 }
 
-/// The keys in a group, whether or not their objects can be read.
+/// Returns the keys in a group, whether or not their objects can be read.
 pub fn keys<'t, T: Typed>(
     tables: &'t Tables,
     group: &[&str],
@@ -78,7 +78,8 @@ pub fn keys<'t, T: Typed>(
     })
 }
 
-/// The numbers that end the keys in a group, in ascending order. Unreadable objects count too.
+/// Returns the numbers that end the keys in a group, in ascending order. Unreadable objects count
+/// too.
 pub fn numbers<T: Typed>(tables: &Tables, group: &[&str]) -> Vec<u64> {
     let mut numbers: Vec<u64> =
         keys::<T>(tables, group).filter_map(|key| key.last()?.parse().ok()).collect();
@@ -109,19 +110,19 @@ pub fn select<T: Typed>(group: &[impl AsRef<str>]) -> Select {
     Select { filters: vec![By::NamePrefix(name::<T>(group))], ..Select::kind(Kind::Resource) }
 }
 
-/// The object of an event, after the change or before its removal. `None` for other kinds and
-/// unreadable objects.
+/// Decodes the object of an event, as it is after the change or was before its removal. Returns
+/// `None` for other kinds and unreadable objects.
 pub fn changed<T: Typed>(event: &Event) -> Option<T> {
     let Event::Resource(change) = event else { return None };
     decode(change.object().filter(|resource| resource.kind == T::KIND)?).ok()
 }
 
-/// The type URL of a payload: `MESSAGE/VERSION`.
+/// Returns the type URL of a payload: `MESSAGE/VERSION`.
 pub(crate) fn type_url<T: Typed>() -> String {
     format!("{}/{}", T::MESSAGE, T::VERSION)
 }
 
-/// The object in a resource.
+/// Decodes the object in a resource. Fails if it is damaged or has a newer version.
 pub fn decode<T: Typed>(resource: &Resource) -> Result<T, ReadError> {
     let name = || resource.name().unwrap_or_default().into_owned();
     let damaged = || ReadError::Damaged(name());

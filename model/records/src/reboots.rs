@@ -31,7 +31,7 @@ impl Typed for RebootRound {
     }
 }
 
-/// The stop of a machine that has not returned yet.
+/// Reads the record of a machine's stop, if the machine has not returned yet.
 pub fn open_stop(tables: &Tables, node_id: &str) -> Result<Option<MachineStop>, ReadError> {
     Ok(crate::get::<MachineStop>(tables, &[node_id])?.filter(|stop| stop.returned_at == 0))
 }
@@ -65,7 +65,7 @@ pub fn is_on_time(stop: &MachineStop, now: i64) -> bool {
     stop.will_return && (stop.began_at.saturating_sub(START_SECONDS)..=until).contains(&now)
 }
 
-/// The last round; an empty one that has ended if there was none.
+/// Reads the last round of reboots. If there was none, returns an empty round that has ended.
 pub fn round(tables: &Tables) -> Result<RebootRound, ReadError> {
     let none = || RebootRound { phase: Phase::Done.into(), ..Default::default() };
     Ok(crate::get(tables, &[""; 0])?.unwrap_or_else(none))
@@ -76,7 +76,7 @@ pub fn has_ended(round: &RebootRound) -> bool {
     round.phase() >= Phase::Done
 }
 
-/// The machine that has its turn.
+/// Returns the machine whose turn it is: the first that is not done.
 pub fn current(round: &RebootRound) -> Option<&RebootedMachine> {
     round.machines.iter().find(|machine| !machine.is_done)
 }

@@ -15,7 +15,7 @@ impl Typed for ServiceRevision {
     }
 }
 
-/// The stored revisions of a service, the oldest first.
+/// Reads the stored revisions of a service, the oldest first.
 pub fn list(tables: &Tables, service_id: &str) -> Result<Vec<ServiceRevision>, ReadError> {
     let mut revisions: Vec<ServiceRevision> =
         crate::list(tables, &[service_id]).collect::<Result<_, _>>()?;
@@ -23,7 +23,7 @@ pub fn list(tables: &Tables, service_id: &str) -> Result<Vec<ServiceRevision>, R
     Ok(revisions)
 }
 
-/// The revision with this number.
+/// Reads the service's revision with this number.
 pub fn get(
     tables: &Tables,
     service_id: &str,
@@ -32,12 +32,12 @@ pub fn get(
     crate::get(tables, &key(service_id, number))
 }
 
-/// The numbers of the stored revisions, including unreadable ones, in ascending order.
+/// Returns the numbers of the stored revisions, including unreadable ones, in ascending order.
 pub fn numbers(tables: &Tables, service_id: &str) -> Vec<u64> {
     crate::numbers::<ServiceRevision>(tables, &[service_id])
 }
 
-/// The key of a revision.
+/// Builds the record key of a revision.
 pub fn key(service_id: &str, number: u64) -> Vec<String> {
     vec![service_id.to_owned(), number.to_string()]
 }

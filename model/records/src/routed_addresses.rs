@@ -21,12 +21,12 @@ impl Typed for RoutedAddresses {
     }
 }
 
-/// The record; an empty one if there is none.
+/// Reads the record of routed addresses, or returns an empty one if none is stored.
 pub fn get(tables: &Tables) -> Result<RoutedAddresses, ReadError> {
     Ok(crate::get(tables, &KEY)?.unwrap_or_default())
 }
 
-/// The addresses in a field of the record.
+/// Decodes the IP addresses in a field of the record.
 pub fn decode(field: &[Bytes]) -> BTreeSet<IpAddr> {
     let address = |bytes: &Bytes| match <[u8; 4]>::try_from(&**bytes) {
         Ok(octets) => Some(IpAddr::from(octets)),

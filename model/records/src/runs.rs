@@ -47,27 +47,27 @@ impl Run for ImageUpdate {
     }
 }
 
-/// The readable runs, the oldest first. No leader works on a run that it cannot read.
+/// Returns the readable runs, the oldest first. No leader works on a run that it cannot read.
 pub fn all<T: Run>(tables: &Tables) -> Vec<T> {
     let mut all: Vec<T> = list_readable(tables, &[]).collect();
     all.sort_by_key(T::number);
     all
 }
 
-/// The readable runs that have not ended, the oldest first.
+/// Returns the readable runs that have not ended, the oldest first.
 pub fn open<T: Run>(tables: &Tables) -> Vec<T> {
     let mut open = all::<T>(tables);
     open.retain(|run| !run.has_ended());
     open
 }
 
-/// The number of a new run. Unreadable runs count too, so that none is overwritten.
+/// Returns the number for a new run. Unreadable runs count too, so that none is overwritten.
 pub fn next_number<T: Run>(tables: &Tables) -> u64 {
     numbers::<T>(tables, &[]).last().map_or(1, |last| last.saturating_add(1))
 }
 
-/// The ended runs that the history no longer needs, the newest first. The caller deletes those that
-/// nothing else needs.
+/// Returns the ended runs that the history no longer needs, the newest first. The caller deletes
+/// those that nothing else needs.
 pub fn beyond_history<T: Run>(tables: &Tables) -> impl Iterator<Item = T> + use<T> {
     all::<T>(tables).into_iter().rev().filter(T::has_ended).skip(KEPT_MAX)
 }

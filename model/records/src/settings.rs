@@ -38,8 +38,9 @@ impl Typed for ClusterSettings {
     }
 }
 
-/// The settings that apply: the stored ones, with what an older leader has changed in the labels
-/// since. If the object cannot be read, the labels apply, which are a copy of it.
+/// Returns the cluster settings that apply: the stored ones, with what an older leader has since
+/// changed in the labels. If the stored object cannot be read, the labels apply, which are a copy
+/// of it.
 pub fn current(tables: &Tables) -> ClusterSettings {
     let spec = cluster::get(tables).and_then(|cluster| cluster.spec.as_ref());
     let labelled = spec.map(from_labels).unwrap_or_default();
@@ -59,7 +60,7 @@ pub fn current(tables: &Tables) -> ClusterSettings {
     }
 }
 
-/// The limits for declaring silent nodes down.
+/// Returns the limits for declaring silent nodes down.
 pub fn lost_node_limits(settings: &ClusterSettings) -> LostNodeLimits {
     let share = |limit: Option<NodeLimit>| match limit?.limit? {
         Limit::Count(count) => count.try_into().ok().map(NodeShare::Count),
@@ -71,7 +72,7 @@ pub fn lost_node_limits(settings: &ClusterSettings) -> LostNodeLimits {
     }
 }
 
-/// How long a manager must have been unreachable before it is demoted. `None` for never.
+/// Returns how long a manager must be unreachable before it is demoted. `None` means never.
 pub fn demote_after(settings: &ClusterSettings) -> Option<Duration> {
     settings.dead_manager_after?.try_into().ok()
 }

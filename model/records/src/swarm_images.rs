@@ -36,7 +36,7 @@ impl Typed for ImageBackup {
     }
 }
 
-/// Why a spec cannot have its image.
+/// Why the swarm image that a spec names is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     /// It was never pushed, or has been removed.
@@ -47,7 +47,7 @@ pub enum Unavailable {
         "no manager has the files of image {0}; send it again with 'skep up' or 'skep image push'"
     )]
     Lost(String),
-    /// Its record cannot be read.
+    /// The image's record cannot be read.
     #[error(transparent)]
     Unreadable(#[from] ReadError),
 }
@@ -57,7 +57,7 @@ pub fn all(tables: &Tables) -> Result<Vec<SwarmImage>, ReadError> {
     list(tables, &[]).collect()
 }
 
-/// The image with this digest, or else with this tag.
+/// Finds an image by the digest in `name`, or by the tag if `name` has no digest.
 pub fn find(tables: &Tables, name: Name<'_>) -> Result<Option<SwarmImage>, ReadError> {
     if let Some(digest) = name.digest {
         return get(tables, &[name.repository, digest]);
@@ -103,8 +103,8 @@ pub fn check(
     }
 }
 
-/// The credentials with which an engine pulls the image of this container. The stored ones are for
-/// a registry, and are never sent to the loopback port.
+/// Returns the credentials with which an engine pulls the image of this container. Those in the
+/// spec are for a registry, and are never sent to the loopback port.
 pub fn pull_options(tables: &Tables, container: &ContainerSpec) -> Option<PullOptions> {
     let Some(name) = Name::of(&container.image) else { return container.pull_options.clone() };
     // Without a readable record there is no token, and the pull fails.

@@ -48,12 +48,12 @@ impl Typed for StackPolicy {
     }
 }
 
-/// The user or group with exactly this name.
+/// Reads the user or group with exactly this name.
 pub fn user(tables: &Tables, name: &str) -> Result<Option<User>, ReadError> {
     get(tables, &[name])
 }
 
-/// The CA of users.
+/// Reads the CA that signs the certificates of users.
 pub fn authority(tables: &Tables) -> Result<Option<UserAuthority>, ReadError> {
     get(tables, &AUTHORITY_KEY)
 }
@@ -63,7 +63,7 @@ pub fn is_enabled(tables: &Tables) -> bool {
     stored::<UserAuthority>(tables, &AUTHORITY_KEY).is_some()
 }
 
-/// The policy of a stack; an empty one if none is stored.
+/// Reads the policy of a stack, or returns an empty one if none is stored.
 pub fn policy(tables: &Tables, stack: &str) -> Result<StackPolicy, ReadError> {
     let empty = || StackPolicy { stack: stack.to_owned(), ..Default::default() };
     Ok(get(tables, &[stack])?.unwrap_or_else(empty))

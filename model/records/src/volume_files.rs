@@ -34,7 +34,8 @@ impl Typed for VolumeFiles {
     }
 }
 
-/// The lists of a stack's volumes. A damaged one is left out: without a list, no file is replaced.
+/// Reads the file lists of a stack's volumes. A damaged one is left out: without a list, no file is
+/// replaced.
 pub fn of_stack(tables: &Tables, stack: &str) -> Result<Vec<VolumeFiles>, ReadError> {
     let all = crate::list(tables, &[stack]);
     let readable = all.filter(|found| !matches!(found, Err(ReadError::Damaged(_))));
@@ -83,7 +84,8 @@ pub fn shown(list: &VolumeFiles, path: &str) -> String {
     }
 }
 
-/// The nearest mounted path, and the rest of `path` below it.
+/// Finds the nearest mounted path at or above `path`, and returns it with the rest of `path` below
+/// it.
 fn mounted_above<'l, 'p>(
     list: &'l VolumeFiles,
     path: &'p str,
@@ -94,8 +96,8 @@ fn mounted_above<'l, 'p>(
     })
 }
 
-/// The list of a volume whose data was replaced, as by a restore. Each path of code may then be
-/// missing, or have the content of any `earlier` list. The next merge compares them all.
+/// Builds the file list of a volume whose data was replaced, as by a restore. Each path of code may
+/// then be missing, or have the content of any `earlier` list. The next merge compares them all.
 pub fn after_replacement(
     current: &[VolumeFile],
     wanted: &VolumeFiles,
@@ -132,7 +134,7 @@ fn is_within_never_merged(list: &BTreeMap<&str, &VolumeFile>, path: &str) -> boo
     above.any(|file| matches!(file.kind(), Kind::Database | Kind::Large))
 }
 
-/// The changes that give a volume the `wanted` files, without their content.
+/// Computes the changes that give a volume the `wanted` files. The changes carry no file content.
 pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String]) -> Vec<Change> {
     let [current, wanted] = [current, wanted].map(by_path);
     let forced = BTreeSet::from_iter(forced.iter().map(String::as_str));
@@ -175,8 +177,8 @@ pub fn changes(current: &[VolumeFile], wanted: &[VolumeFile], forced: &[String])
     changes
 }
 
-/// The list while these changes are made. If they are interrupted, the next merge makes or undoes
-/// them.
+/// Builds the file list to store while these changes are made. If they are interrupted, the next
+/// merge completes or undoes them.
 pub fn during(current: &[VolumeFile], changes: &[Change]) -> Vec<VolumeFile> {
     let mut files = BTreeMap::from_iter(current.iter().map(|file| (&file.path, file.clone())));
     for change in changes {
@@ -189,7 +191,8 @@ pub fn during(current: &[VolumeFile], changes: &[Change]) -> Vec<VolumeFile> {
     files.into_values().collect()
 }
 
-/// The list of a volume that returns to an `earlier` one. Only its code does.
+/// Builds the file list of a volume that is rolled back to an `earlier` list. Only its code is
+/// rolled back, not its data.
 pub fn with_earlier_code(current: &VolumeFiles, earlier: &[VolumeFile]) -> Vec<VolumeFile> {
     let code = earlier.iter().filter(|file| !is_data(current, &file.path));
     let data = current.files.iter().filter(|file| is_data(current, &file.path));
@@ -198,7 +201,8 @@ pub fn with_earlier_code(current: &VolumeFiles, earlier: &[VolumeFile]) -> Vec<V
     files
 }
 
-/// The list after a merge that has left out some paths.
+/// Builds the file list after a merge. The paths in `left` were skipped, and keep their current
+/// entries.
 pub fn after(current: &[VolumeFile], wanted: &[VolumeFile], left: &[String]) -> Vec<VolumeFile> {
     let [current, mut files] = [current, wanted].map(by_path);
     for path in left {

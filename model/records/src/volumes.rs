@@ -19,7 +19,7 @@ impl Typed for StickySlot {
     }
 }
 
-/// The key of a slot. Names of services are unique without case.
+/// Builds the record key of a slot. Service names are case-insensitive.
 pub fn slot_key(service_name: &str, slot: u64) -> Vec<String> {
     vec![service_name.to_lowercase(), slot.to_string()]
 }
@@ -54,17 +54,17 @@ impl Typed for VolumeOperation {
     }
 }
 
-/// The readable operations, the oldest first.
+/// Returns the readable volume operations, the oldest first.
 pub fn operations(tables: &Tables) -> Vec<VolumeOperation> {
     crate::runs::all(tables)
 }
 
-/// The operation on a volume that has not ended.
+/// Finds the unfinished operation on a volume.
 pub fn active_operation(tables: &Tables, name: &str) -> Option<VolumeOperation> {
     operations(tables).into_iter().find(|one| !one.has_ended() && one.concerns(name))
 }
 
-/// The host name of a node, or its ID if it was removed.
+/// Returns the host name of a node, or its ID if the node was removed.
 pub fn hostname<'t>(tables: &'t Tables, node_id: &'t str) -> &'t str {
     tables.get_text::<Node>(node_id).map_or(node_id, |node| names::hostname(node))
 }

@@ -46,8 +46,8 @@ pub fn put<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
     repair(tables, object)
 }
 
-/// Like [`put`], but also replaces a damaged object. Use it only for an object that is computed
-/// from other data, so that nothing is lost.
+/// Works like [`put`], but also replaces a damaged object. Use it only for an object that is
+/// computed from other data, so that nothing is lost.
 pub fn repair<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
     let payload = Some(Any { type_url: type_url::<T>(), value: object.encode_to_vec() });
     let key = object.key();
@@ -93,7 +93,7 @@ pub fn delete_damaged<T: Typed>(tx: &mut Tx, key: &[impl AsRef<str>]) -> Result<
     }
 }
 
-/// The extension that registers a kind. It must exist before the first resource of the kind.
+/// Builds the extension that registers a kind. It must exist before the first resource of the kind.
 pub fn extension(kind: &str) -> Extension {
     Extension {
         id: id_for(kind),
@@ -104,7 +104,7 @@ pub fn extension(kind: &str) -> Extension {
 }
 
 impl Write {
-    /// The resource that is written or removed.
+    /// Returns the resource that is written or removed.
     pub fn resource(&self) -> &Resource {
         match self {
             Write::Create(resource) | Write::Update(resource) => resource,

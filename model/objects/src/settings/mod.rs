@@ -28,7 +28,7 @@ use crate::{labels::InvalidLabel, service::is_job_spec, volumes};
 /// The keys that begin with `skep.`. A slash is the character after the dot.
 const OUR_KEYS: (Bound<&str>, Bound<&str>) = (Bound::Included("skep."), Bound::Excluded("skep/"));
 
-/// The setting with this label.
+/// Finds the setting with this label.
 pub fn find(label: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.label == label)
 }
@@ -53,7 +53,8 @@ impl<'s> ServiceSettings<'s> {
         ServiceSettings::of(service.spec.as_ref().unwrap_or(&EMPTY))
     }
 
-    /// How long a task is shown as leaving before a planned stop; `None` if it stops at once.
+    /// Returns how long a task is shown as leaving before a planned stop, or `None` if it stops at
+    /// once.
     pub fn leaving_time(&self) -> Result<Option<Duration>, InvalidLabel> {
         let delay = if self.https.is_set() && crate::https::is_routed(self.spec) {
             Some(self.drain_delay.or_default()?)
@@ -67,7 +68,8 @@ impl<'s> ServiceSettings<'s> {
         Ok(delay)
     }
 
-    /// For how long a job may stop the other users of its volumes; `None` if it stops none.
+    /// Returns for how long a job may stop the other users of its volumes, or `None` if it stops
+    /// none.
     pub fn stop_limit(&self) -> Result<Option<Duration>, InvalidLabel> {
         let Some(limit) = self.stop_volume_users.checked()? else { return Ok(None) };
         let restart = self.spec.task.as_ref().and_then(|task| task.restart.as_ref());
@@ -119,7 +121,7 @@ impl<'s> ServiceSettings<'s> {
         self.restore_last_good.get() != Some(false)
     }
 
-    /// How long an update may make no progress; `None` if there is no limit.
+    /// Returns how long an update may make no progress, or `None` if there is no limit.
     pub fn update_deadline(&self) -> Option<Duration> {
         let deadline = if self.canary.is_set() {
             self.progress_deadline.or_default().ok()
@@ -144,17 +146,17 @@ impl<T: Clone> Value<T> {
         self.given.is_some()
     }
 
-    /// The value; `None` if the label is absent or invalid.
+    /// Returns the label's value, or `None` if the label is absent or invalid.
     pub fn get(&self) -> Option<T> {
         self.given.as_ref()?.as_ref().ok().cloned()
     }
 
-    /// The value; `None` if the label is absent.
+    /// Returns the label's value, or `None` if the label is absent. Fails if it is invalid.
     pub fn checked(&self) -> Result<Option<T>, InvalidLabel> {
         self.given.clone().transpose().map_err(|why| self.invalid(why.to_string()))
     }
 
-    /// The value, or the table's default if the label is absent.
+    /// Returns the label's value, or the default from the settings table if the label is absent.
     pub fn or_default(&self) -> Result<T, InvalidLabel> {
         let value = self.given.clone().unwrap_or_else(|| (self.parse)(self.setting.default));
         value.map_err(|why| self.invalid(why.to_string()))

@@ -67,7 +67,7 @@ impl Setting {
         used_if: None,
     };
 
-    /// The default as help texts show it.
+    /// Formats the default for help texts. Returns `None` if the setting has no default.
     pub fn shown_default(&self) -> Option<String> {
         let text = format!("{} {}", self.default, self.default_when);
         (!self.default.is_empty()).then(|| text.trim_end().to_owned())
@@ -80,7 +80,7 @@ impl Setting {
 }
 
 impl ValueForm {
-    /// The placeholder for a value in help texts.
+    /// Returns the placeholder for a value in help texts.
     pub fn placeholder(self) -> &'static str {
         match self {
             ValueForm::Switch => "BOOL",

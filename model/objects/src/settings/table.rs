@@ -500,7 +500,7 @@ fn backup_mode(service: &Service) -> Option<Mode> {
     ServiceSettings::of_service(service).backup_mode()
 }
 
-/// The cluster's default can make a service sticky without the label.
+/// Returns whether the service is sticky. The cluster's default can make it so without the label.
 fn is_sticky(cluster: &Cluster, service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(cluster), spec))
 }

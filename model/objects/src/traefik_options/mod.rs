@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, config_reference, secret_
 
 use crate::{https::PROXY_FOLDER, labels, quote::bare};
 
-/// Where Traefik looks for its file, in the official image.
+/// The folders in which Traefik's official image looks for its configuration file.
 const FILE_FOLDERS: [&str; 3] = ["/etc/traefik", "/root/.config", "/"];
 const FILE_NAMES: [&str; 3] = ["traefik.toml", "traefik.yaml", "traefik.yml"];
 /// The options that decide what is served. Other variables with `TRAEFIK_` may be the user's own.
@@ -40,7 +40,7 @@ pub struct TraefikOptions {
     pub source: Source,
     arguments: Options,
     variables: Options,
-    /// Where the container has Skep's folder.
+    /// The path at which Skep's folder is mounted in the container.
     target: Option<String>,
 }
 
@@ -66,7 +66,7 @@ impl TraefikOptions {
         self.used().is_some()
     }
 
-    /// The value of an option that Traefik uses.
+    /// Returns the value of an option, from the source that Traefik uses.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.used()?.get(name).map(String::as_str)
     }
@@ -81,7 +81,7 @@ impl TraefikOptions {
         self.get(name).map(labels::boolean) == Some(Ok(true))
     }
 
-    /// The names below an option, such as those of the entry points.
+    /// Returns the names one level below an option, such as those of the entry points.
     pub fn names_below(&self, name: &str) -> Vec<&str> {
         let keys = self.used().into_iter().flat_map(|options| options.keys());
         let below = keys.filter_map(|key| key.strip_prefix(name)?.strip_prefix('.'));
@@ -121,7 +121,8 @@ impl TraefikOptions {
         self.has("providers") && !self.has(FILE_PROVIDER)
     }
 
-    /// How to make it read Skep's file, in the source that it uses.
+    /// Returns advice on how to make Traefik read Skep's file, worded for the source of its
+    /// options.
     pub fn file_provider_advice(&self) -> String {
         let target = bare(self.target.as_deref().unwrap_or(DEFAULT_TARGET));
         let in_file = |file: &str| format!("set providers.file.directory to {target} in {file}");
@@ -183,7 +184,7 @@ fn contains(options: &Options, name: &str) -> bool {
     options.keys().any(|key| is_at_or_below(key, name))
 }
 
-/// The first of the ignored options that matters, and that `used` does not have too.
+/// Returns the first of the `ignored` options that matters and is not also in `used`.
 fn lost<'o>(ignored: &'o Options, used: Option<&Options>) -> Option<&'o str> {
     ignored.keys().map(String::as_str).find(|key| {
         SECTIONS.iter().any(|section| is_at_or_below(key, section))

@@ -30,12 +30,13 @@ use crate::{copies, pins, sticky_slots};
 pub struct Members(Vec<ServiceSpec>);
 
 impl Members {
-    /// These services, whatever their labels.
+    /// Treats these services as one group, whatever their labels say.
     pub fn new(specs: impl IntoIterator<Item = ServiceSpec>) -> Members {
         Members(specs.into_iter().collect())
     }
 
-    /// The group of a service with this spec, as unfinished deployments will leave it.
+    /// Returns the members of the spec's data group, as they will be after the unfinished
+    /// deployments.
     pub fn of(tables: &Tables, spec: &ServiceSpec) -> Option<Members> {
         let group = DataGroup::of(spec)?;
         let planned = planned(tables, group.stack);
@@ -64,23 +65,24 @@ impl Members {
         self.0.iter().any(|spec| spec_name(spec).eq_ignore_ascii_case(service_name))
     }
 
-    /// The local volumes that they mount.
+    /// Returns the local volumes that the members mount.
     pub fn volumes(&self) -> BTreeSet<String> {
         self.0.iter().flat_map(mounted_volumes).map(|volume| volume.name).collect()
     }
 
-    /// The host paths that their node must have.
+    /// Returns the host paths that the group's node must have.
     pub fn host_paths(&self) -> Vec<HostPath> {
         host_paths::merged(self.0.iter().flat_map(host_paths::of_spec))
     }
 
-    /// Those that are sticky. Without any, the group starts anew when its node fails.
+    /// Returns the sticky members. A group without any starts anew when its node fails.
     pub fn sticky<'m>(&'m self, tables: &'m Tables) -> impl Iterator<Item = &'m ServiceSpec> {
         let cluster = move || cluster::get(tables).map(|cluster| &**cluster);
         self.0.iter().filter(move |spec| is_sticky_in(cluster, spec))
     }
 
-    /// The records of the slots that the sticky members have at their present size.
+    /// Reads the slot records of the sticky members, for the slots that they have at their present
+    /// size.
     pub(crate) fn slots(&self, tables: &Tables) -> Result<Vec<StickySlot>, ReadError> {
         let mut records = Vec::new();
         for spec in self.sticky(tables) {
@@ -90,7 +92,7 @@ impl Members {
         Ok(records)
     }
 
-    /// The stored tasks of all of them.
+    /// Returns the stored tasks of all members.
     pub fn tasks<'m>(&'m self, tables: &'m Tables) -> impl Iterator<Item = &'m Task> {
         let service = move |spec| tables.find_one::<Service>(By::Name(spec_name(spec).to_owned()));
         let services = self.0.iter().filter_map(service);
@@ -136,8 +138,8 @@ impl Members {
     }
 }
 
-/// The members in the unfinished deployments of a stack, the oldest first. An unreadable deployment
-/// is not run.
+/// Returns the group members in the unfinished deployments of a stack, the oldest first. An
+/// unreadable deployment is not run, so it does not count.
 fn planned(tables: &Tables, stack: &str) -> Vec<ServiceSpec> {
     let numbers = numbers::<Deployment>(tables, &[stack]).into_iter().rev();
     let read = |number| get_readable::<Deployment>(tables, &deployment::key(stack, number));

@@ -25,7 +25,7 @@ use super::{
 use crate::{copies, pins};
 
 impl Members {
-    /// The node that all their tasks must get; `None` if any will do.
+    /// Returns the node on which all tasks of the group must run, or `None` if any will do.
     pub(crate) fn node(&self, tables: &Tables) -> Result<Option<NodeId>, Split> {
         let slots = self.slots(tables)?;
         let mut places = self.recorded_places(tables, &slots)?;
@@ -77,7 +77,8 @@ impl Members {
         }
     }
 
-    /// The pins, and the host paths that sticky slots have written to.
+    /// Returns the recorded locations of the group's data: its pins, and the host paths that sticky
+    /// slots have written to.
     fn recorded_places(&self, tables: &Tables, slots: &[StickySlot]) -> Result<Vec<Place>, Split> {
         let mut places = Vec::new();
         for slot in slots.iter().filter(|slot| !slot.host_paths.is_empty()) {
@@ -101,8 +102,8 @@ impl Members {
         Ok(places)
     }
 
-    /// The volumes that exist without a pin, on nodes that the constraints allow. Of several
-    /// copies, those count that tasks use.
+    /// Returns the locations of the volumes that exist without a pin, on nodes that the constraints
+    /// allow. If tasks use some of several copies, only those count.
     fn unpinned_places(&self, tables: &Tables) -> Vec<Place> {
         let tasks = self.0.iter().filter_map(|spec| spec.task.as_deref());
         let is_allowed =
@@ -128,7 +129,7 @@ impl Members {
     }
 }
 
-/// The one node that has all of this data; `None` if there is no data.
+/// Returns the one node that has all of this data, or `None` if there is no data.
 fn common_node(tables: &Tables, places: &[Place]) -> Result<Option<String>, Split> {
     let Some(narrowest) = places.iter().min_by_key(|place| place.node_ids.len()) else {
         return Ok(None);

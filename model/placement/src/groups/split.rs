@@ -15,7 +15,7 @@ pub enum Split {
     /// A pin or a slot cannot be read.
     #[error(transparent)]
     Unreadable(#[from] ReadError),
-    /// Its data is on several nodes.
+    /// The group's data is on several nodes.
     #[error("{cause}; {advice}")]
     Apart {
         /// Which data is where.

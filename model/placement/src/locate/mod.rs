@@ -34,7 +34,7 @@ pub enum Subject<'a> {
     Services(&'a Members),
 }
 
-/// The only node that the subject may get; `None` if any will do.
+/// Returns the only node on which the subject may run, or `None` if any will do.
 pub fn locate(tables: &Tables, subject: Subject<'_>) -> Result<Option<NodeId>, DataWait> {
     match subject {
         Subject::Task(service, task) => locate_task(tables, service, task, pinned_node(task)),

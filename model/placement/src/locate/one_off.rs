@@ -17,8 +17,9 @@ use skep_store::Tables;
 
 use crate::copies;
 
-/// Where the service has the files that `task` mounts: on the node of its newest task, or else on
-/// the only one that has its volume. `None` if the task mounts nothing of a node.
+/// Finds the node on which the service has the files that `task` mounts: that of its newest task,
+/// or else the only one that has its volume. Returns `None` if the task mounts nothing local to a
+/// node.
 pub(crate) fn node_with_files(tables: &Tables, service: &Service, task: &Task) -> Option<NodeId> {
     let is_of_node = |mount: &Mount| mount.r#type() == Type::Bind || is_local_data(mount);
     let spec = task.spec.as_deref().filter(|spec| mounts(Some(spec)).iter().any(is_of_node))?;

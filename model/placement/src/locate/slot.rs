@@ -59,7 +59,7 @@ impl DataOfSlot<'_> {
         self.record.as_ref()?.node_id.parse().ok()
     }
 
-    /// The position of the slot in its service, from 0.
+    /// Returns the zero-based position of the slot in its service.
     fn index(&self) -> usize {
         self.task.slot.saturating_sub((!is_of_job(self.task)).into()) as usize
     }
@@ -94,8 +94,9 @@ impl DataOfSlot<'_> {
         Ok(node)
     }
 
-    /// The pins of a volume that the slot must choose from. There are none for a further replica
-    /// of the sticky service that has pinned it, or of its successor: that gets its own volume.
+    /// Returns the pins of a volume that the slot must choose from. There are none for a further
+    /// replica of the sticky service that has pinned it, or of that service's successor, because
+    /// such a replica gets its own volume.
     fn binding_pins(&self, name: &str) -> Result<Vec<VolumePin>, ReadError> {
         let is_own =
             |pin: &VolumePin| pin.service_name.eq_ignore_ascii_case(service_name(self.task));
@@ -171,7 +172,7 @@ impl DataOfSlot<'_> {
         Ok(pins::new(self.tables, name, node.as_str()))
     }
 
-    /// The node that has the volume, if the constraints allow exactly one such node.
+    /// Returns the node that has the volume, if the constraints allow exactly one such node.
     fn only_holder(&self, name: &str) -> Option<NodeId> {
         let constraints = self.constraints();
         copies::only_holder(self.tables, name, |node| constraints.matches(node))

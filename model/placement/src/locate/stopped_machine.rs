@@ -19,7 +19,8 @@ pub(super) fn keeps(tables: &Tables, service: &Service, node_id: &str) -> bool {
     has_data(service) && is_stopped(tables, node_id)
 }
 
-/// The node of the slot's last task, if it keeps the new one.
+/// Returns the node of the slot's last task, if the service has data and that machine is stopped.
+/// The `new` task then stays on that node.
 pub(super) fn node(tables: &Tables, service: &Service, new: &Task) -> Option<NodeId> {
     let service_id = service.id.parse().ok().filter(|_| has_data(service))?;
     let earlier = tables.find::<Task>(By::Slot(service_id, new.slot));

@@ -17,7 +17,8 @@ pub mod request;
 pub mod rules;
 pub mod saved;
 
-/// The paths that decide the node of a task. The first task of a data group decides for all.
+/// Returns the host paths that decide the node of a task. The first task of a data group decides
+/// for all members, so it needs their paths too.
 pub(crate) fn needed(tables: &Tables, service: &Service, task: &Task) -> Vec<HostPath> {
     let Some(spec) = &service.spec else { return Vec::new() };
     let own_paths = host_paths::of_task(spec, task.spec.as_deref());

@@ -34,7 +34,7 @@ pub struct Request {
     pub first: Arc<Node>,
     /// Whether another node may be the one with its data.
     pub looks_elsewhere: bool,
-    /// Its own slot, or all of its group.
+    /// The record of the task's own slot, or those of all slots of its data group.
     pub slots: Vec<StickySlot>,
 }
 

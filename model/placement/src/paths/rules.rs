@@ -13,7 +13,7 @@ pub enum Answer {
     Has(Vec<State>),
     /// It cannot be asked. Only its engine can tell, by taking or rejecting a task.
     Unknown,
-    /// Its engine has rejected a task.
+    /// The node's engine has rejected a task.
     Rejected,
     /// It is down, or has not answered.
     Silent,
@@ -64,7 +64,8 @@ impl Host {
     }
 }
 
-/// For a task that can only run `here`. Its slot has `had` some paths there.
+/// Decides whether a task that can only run `here` may start. `had` lists the paths that its slot
+/// has had there before.
 pub fn on_one_node(paths: &[HostPath], had: &[String], here: &Host, others: &[Host]) -> Verdict {
     if !matches!(here.answer, Answer::Has(_)) {
         // A stopped skepd must not keep a crashed database down.
@@ -92,7 +93,7 @@ pub fn on_one_node(paths: &[HostPath], had: &[String], here: &Host, others: &[Ho
     here.run(paths)
 }
 
-/// For a task that may run on any of these nodes.
+/// Chooses a node by its host paths, for a task that may run on any of `hosts`.
 pub fn choose(paths: &[HostPath], hosts: &[Host]) -> Verdict {
     let known = || hosts.iter().filter(|host| matches!(host.answer, Answer::Has(_)));
     let has_data = Vec::from_iter(

@@ -66,7 +66,8 @@ pub fn relocate(tx: &mut Tx, name: &str, from: &str, to: NodeId) -> Result<(), R
     Ok(())
 }
 
-/// The slots on a node of the service that saves the path, and of the others of its data group.
+/// Returns the sticky slots on a node that belong to the service that saves the path, or to another
+/// member of its data group.
 fn slots_on(tables: &Tables, name: &str, node_id: &str) -> Result<Vec<StickySlot>, ReadError> {
     let is_owner = |spec: &&ServiceSpec| {
         let mut binds =

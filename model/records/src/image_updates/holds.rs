@@ -14,7 +14,7 @@ use skep_store::Tables;
 use super::{available, has_backups, previous_digest, tagged_image};
 use crate::ReadResult as _;
 
-/// Why a new image is not applied by itself.
+/// Why a new image is not applied automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hold {
     /// The text is about the versions. Not even a request overrides it.
@@ -36,7 +36,8 @@ pub enum Hold {
 }
 
 impl Hold {
-    /// The first reason of the service itself. [`Applications::hold`] adds those of others.
+    /// Returns the service's own first reason to hold back the new image. [`Applications::hold`]
+    /// also considers the other services of its application.
     pub fn of(tables: &Tables, service: &Service, new: &NewImage) -> Option<Hold> {
         let spec = service.spec.as_ref()?;
         if !new.major_change.is_empty() {
@@ -134,7 +135,7 @@ impl<'t> Applications<'t> {
         Applications { tables, members: OnceCell::new() }
     }
 
-    /// The other services that change with this one.
+    /// Returns the other services that are updated together with this one.
     pub fn others(&self, service: &Service) -> Vec<&'t Arc<Service>> {
         let Some(wanted) = key(service) else { return Vec::new() };
         let members = self.members.get_or_init(|| {
@@ -150,7 +151,8 @@ impl<'t> Applications<'t> {
         members.filter(|other| other.id != service.id).collect()
     }
 
-    /// The first reason why the service, and so its application, does not get its new image.
+    /// Returns the first reason why the service, and so its application, does not get its new
+    /// image.
     pub fn hold(&self, service: &Service, new: &NewImage, cause: Cause<'_>) -> Option<Hold> {
         if let Some(hold) = self.own_hold(service, new, cause) {
             return Some(hold);

@@ -51,7 +51,7 @@ impl Typed for ImageUpdate {
     }
 }
 
-/// The readable updates, the oldest first.
+/// Returns the readable image updates, the oldest first.
 pub fn updates(tables: &Tables) -> Vec<ImageUpdate> {
     crate::runs::all(tables)
 }
@@ -61,12 +61,12 @@ pub fn has_ended(update: &ImageUpdate) -> bool {
     update.phase() >= Phase::Done
 }
 
-/// The names of the update's services, for a sentence.
+/// Joins the names of the update's services with commas.
 pub fn service_names(update: &ImageUpdate) -> String {
     Vec::from_iter(update.services.iter().map(|service| service.name.as_str())).join(", ")
 }
 
-/// The end of a sentence about an update that has succeeded.
+/// Returns the clause that says whether a successful update was preceded by a backup.
 pub fn backup_clause(update: &ImageUpdate) -> &'static str {
     if !update.backups.is_empty() {
         ", after a backup"
@@ -77,7 +77,7 @@ pub fn backup_clause(update: &ImageUpdate) -> &'static str {
     }
 }
 
-/// The end of a sentence about an update that has succeeded, with what it could not test.
+/// Returns the end of a sentence about a successful update: its backup, and what it could not test.
 pub fn result_clause(update: &ImageUpdate) -> String {
     match update.message.as_str() {
         "" => backup_clause(update).to_owned(),
@@ -98,7 +98,7 @@ fn short_id(saved: &SavedVolume) -> &str {
     saved.backup_id.get(..8).unwrap_or(&saved.backup_id)
 }
 
-/// The arguments of the `skep` commands that undo an update which has failed. The old image comes
+/// Returns the arguments of the `skep` commands that undo a failed update. The old image comes
 /// first, because the new one would change the restored data again.
 pub fn way_back(update: &ImageUpdate) -> Vec<Vec<&str>> {
     let mut commands = Vec::new();
@@ -112,8 +112,8 @@ pub fn way_back(update: &ImageUpdate) -> Vec<Vec<&str>> {
     commands
 }
 
-/// The arguments of the `skep` commands that bring back these backups. Volumes that were saved at
-/// one moment are restored together.
+/// Returns the arguments of the `skep` commands that restore these backups. Volumes that were saved
+/// at the same moment are restored together.
 pub fn restores(backups: &[SavedVolume]) -> Vec<Vec<&str>> {
     let are_together = |first: &SavedVolume, second: &SavedVolume| {
         first.run != 0 && first.run == second.run && !first.is_dump && !second.is_dump
@@ -170,7 +170,7 @@ pub fn left_to_user(update: &ImageUpdate) -> Option<&'static str> {
     )
 }
 
-/// The image of a task spec; empty if it has no container.
+/// Returns the image of a task spec, or an empty string if it has no container.
 pub fn image_of(spec: Option<&TaskSpec>) -> &str {
     spec.and_then(TaskSpec::container).map_or("", |container| &container.image)
 }
@@ -183,19 +183,19 @@ pub fn shown(image: &str) -> String {
     }
 }
 
-/// The first digits of a digest, or of the one in an image.
+/// Returns the first 12 hex digits of a digest, or of the digest in an image reference.
 pub fn short_digest(text: &str) -> String {
     text.rsplit(':').next().unwrap_or_default().chars().take(12).collect()
 }
 
-/// The record of a service, if it names a digest that the service does not have.
+/// Reads the service's record of a new image, if it names a digest that the service does not have.
 pub fn available(tables: &Tables, service: &Service) -> Result<Option<NewImage>, ReadError> {
     let found = crate::get::<NewImage>(tables, &[&service.id])?;
     Ok(found.filter(|new| !new.digest.is_empty() && new.image == image_of(service.task_spec())))
 }
 
-/// The image of a service that names a tag of a registry. A built image does not, nor one whose
-/// digest the user has written.
+/// Returns the service's image if it follows a tag of a registry. A built image does not, nor does
+/// one whose digest the user has written.
 fn image_of_tag(service: &Service) -> Option<ImageReference<'_>> {
     let text = image_of(service.task_spec());
     let written = labels::text(service.spec.as_ref()?, WRITTEN_IMAGE_LABEL).unwrap_or_default();
@@ -205,17 +205,19 @@ fn image_of_tag(service: &Service) -> Option<ImageReference<'_>> {
     ImageReference::parse(text).filter(|image| image.tag.is_some() || image.digest.is_none())
 }
 
-/// The image of a service that follows a tag of a registry, and was looked up there.
+/// Returns the service's image if it follows a tag of a registry, and was resolved to a digest
+/// there.
 pub fn tagged_image(service: &Service) -> Option<ImageReference<'_>> {
     image_of_tag(service).filter(|image| image.digest.is_some())
 }
 
-/// The digest of an image; empty if it has none.
+/// Returns the digest in an image reference, or an empty string if it has none.
 pub fn digest_in(image: &str) -> &str {
     image.split_once('@').map_or("", |(_, digest)| digest)
 }
 
-/// The digest that the service had before its last change; empty if it had none.
+/// Returns the image digest that the service had before its last change, or an empty string if it
+/// had none.
 pub fn previous_digest(service: &Service) -> &str {
     digest_in(image_of(service.previous_spec.as_ref().and_then(|spec| spec.task.as_deref())))
 }

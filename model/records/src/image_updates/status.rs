@@ -16,17 +16,17 @@ const MISSED_MAX: u32 = 2;
 /// The state of a service's updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpdateStatus {
-    /// Its image is built, or has a digest that the user has written.
+    /// The service's image is built, or has a digest that the user has written.
     NoTag,
     /// It was deployed without a lookup, so there is nothing to compare with.
     NoDigest,
     /// No check has seen its image yet.
     NotChecked,
-    /// Its checks are refused, or have failed for days.
+    /// The checks for a new image are refused, or have failed for days.
     CannotCheck(FailedCheck),
     /// It had the image of its tag at this time, in Unix seconds.
     Current(i64),
-    /// Its next window, or a request, applies the new image.
+    /// The next update window, or a request, applies the new image.
     Due,
     /// Several updates have not applied the new image. This is why the last one has not.
     Missed(String),

@@ -56,7 +56,7 @@ pub struct AgentState {
     pub last_error: Option<String>,
     /// The typed reason of that error, if a manager has sent one.
     pub last_reason: Option<Reason>,
-    /// If that error says that this machine is a clone, the address of the original.
+    /// The address of the original machine, if the last error says that this one is a clone.
     pub original: Option<String>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct SessionContext {
 }
 
 impl SessionContext {
-    /// The current node description.
+    /// Returns the current node description, including the TLS information.
     pub fn description(&self) -> NodeDescription {
         let tls_info = self.identity.tls_info();
         NodeDescription { tls_info, ..self.executor.describe() }

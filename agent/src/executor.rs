@@ -28,15 +28,15 @@ pub enum Assignments {
 /// Runs tasks. The session calls one method at a time. They must not block: start the work, and
 /// report its result later.
 pub trait Executor: Send + Sync + 'static {
-    /// The node's description, without the TLS information, which the agent adds.
+    /// Returns the node's description, without the TLS information, which the agent adds.
     fn describe(&self) -> NodeDescription;
 
-    /// The node object has changed.
+    /// Receives the node object whenever it has changed.
     fn configure(&self, node: &Node) {
         let _ = node;
     }
 
-    /// The network keys have changed; oldest first.
+    /// Receives the network keys, oldest first, whenever they have changed.
     fn set_network_keys(&self, keys: &[EncryptionKey]) {
         let _ = keys;
     }
@@ -50,7 +50,8 @@ pub trait Executor: Send + Sync + 'static {
         let _ = session_id;
     }
 
-    /// The session has had a message. A leader sends one when it opens or resumes the session.
+    /// Notes that a session message has arrived. A leader sends one when it opens or resumes the
+    /// session.
     fn session_message_received(&self) {}
 
     /// A manager has received these reports.
@@ -61,9 +62,9 @@ pub trait Executor: Send + Sync + 'static {
     /// A manager has answered a heartbeat.
     fn heartbeat_answered(&self) {}
 
-    /// The selected logs of this node's tasks. Without `follow`, the stream ends after the existing
-    /// lines. With `follow`, it continues, including later tasks, until it is dropped. Each message
-    /// names this node in its context.
+    /// Streams the selected logs of this node's tasks. Without `follow`, the stream ends after the
+    /// existing lines. With `follow`, it continues, including later tasks, until it is dropped.
+    /// Each message names this node in its context.
     fn logs(
         &self,
         selector: &LogSelector,
@@ -108,7 +109,8 @@ impl Executor for RejectingExecutor {
     }
 }
 
-/// The final status of a task on a node that runs nothing; `None` if the task has ended already.
+/// Returns the final status for a task on a node that runs nothing, or `None` if the task has
+/// already ended.
 fn refusal(task: &Task) -> Option<TaskStatus> {
     let state = task.status.as_ref().map_or(0, |s| s.state);
     if state > TaskState::Running as i32 {

@@ -7,7 +7,7 @@ use skep_proto::swarmkit::{NodeRole, NodeTlsInfo, SessionMessage, issuance_statu
 /// Handles the managers' instructions about this node's identity. Called from the session: must not
 /// block.
 pub trait IdentityEvents: Send + Sync + 'static {
-    /// The trusted root and the certificate's issuer, for the node description.
+    /// Returns the trusted root and the certificate's issuer, for the node description.
     fn tls_info(&self) -> Option<NodeTlsInfo>;
 
     /// Resolves when [`IdentityEvents::tls_info`] has changed since the call, so that managers are
@@ -16,11 +16,12 @@ pub trait IdentityEvents: Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
-    /// The cluster has a new root (exact PEM bytes). Trust it only if this node's certificate is
-    /// valid under it.
+    /// Handles a new root certificate of the cluster, given as its exact PEM bytes. Trust it only
+    /// if this node's certificate is valid under it.
     fn root_changed(&self, root_pem: Bytes);
 
-    /// The node was given this role. Renew the certificate until it has the role.
+    /// Handles the assignment of this role to the node. Renew the certificate until it has the
+    /// role.
     fn role_wanted(&self, role: NodeRole);
 
     /// Renew the certificate now, because its issuer is being replaced.

@@ -50,12 +50,12 @@ impl Lifecycle {
         Lifecycle { state: state.max(TaskState::Assigned), desired }
     }
 
-    /// The current state.
+    /// Returns the task's current state.
     pub fn state(&self) -> TaskState {
         self.state
     }
 
-    /// The desired state.
+    /// Returns the task's desired state.
     pub fn desired(&self) -> TaskState {
         self.desired
     }
@@ -70,7 +70,7 @@ impl Lifecycle {
         self.desired = self.desired.max(desired);
     }
 
-    /// The next step.
+    /// Decides the next step towards the desired state.
     pub fn step(&self) -> Step {
         use TaskState::*;
         if self.ended() {
@@ -97,7 +97,7 @@ impl Lifecycle {
         self.state = self.state.max(state);
     }
 
-    /// The work is done. Returns the next state.
+    /// Records that `work` has succeeded, and returns the new state.
     pub fn done(&mut self, work: Work) -> TaskState {
         self.enter(match work {
             Work::Prepare => TaskState::Ready,
@@ -108,7 +108,7 @@ impl Lifecycle {
         self.state
     }
 
-    /// The work failed. Returns the next state.
+    /// Records that the current work has failed, and returns the new state.
     pub fn failed(&mut self) -> TaskState {
         let started = self.state >= TaskState::Starting;
         self.enter(if started { TaskState::Failed } else { TaskState::Rejected });
@@ -116,7 +116,7 @@ impl Lifecycle {
     }
 }
 
-/// The default message for a state; the same as stock nodes'.
+/// Returns the default status message for a state, which is the same as on stock nodes.
 pub fn message(state: TaskState) -> &'static str {
     match state {
         TaskState::Accepted => "accepted",

@@ -22,7 +22,7 @@ const REMOTES_MAX: usize = 64;
 /// The address of a manager.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Remote {
-    /// Its node id; empty for an address given by an operator.
+    /// The manager's node ID. Empty for an address given by an operator.
     pub node_id: String,
     /// `host:port`.
     pub addr: String,
@@ -105,7 +105,7 @@ impl Remotes {
         self.choose_except(&[])
     }
 
-    /// Like [`choose`](Self::choose), among the managers that are not in `excluded`.
+    /// Picks a manager like [`choose`](Self::choose), but none of those in `excluded`.
     pub fn choose_except(&self, excluded: &[Remote]) -> Option<Remote> {
         let mut known = self.known.lock();
         let Known { weights, rng } = &mut *known;

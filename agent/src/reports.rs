@@ -60,7 +60,7 @@ impl Reporter {
         std::mem::take(&mut self.inner.unpublished.lock())
     }
 
-    /// The task was removed from this node.
+    /// Drops the statuses of a task that was removed from this node.
     pub(crate) fn forget(&self, task: &TaskId) {
         let mut statuses = self.inner.statuses.lock();
         statuses.latest.remove(task);

@@ -26,7 +26,7 @@ pub struct Method {
 
 include!("generated/methods.rs");
 
-/// The method for an HTTP/2 path; `None` if there is none.
+/// Finds the gRPC method for an HTTP/2 path.
 pub fn method(path: &str) -> Option<&'static Method> {
     METHODS.binary_search_by(|m| m.path.cmp(path)).ok().map(|i| &METHODS[i])
 }

@@ -6,11 +6,11 @@ use crate::skep::{
     backup_status::Verdict,
 };
 
-/// As restic shows IDs.
+/// The length of a short ID, as restic shows it.
 pub const SHORT_ID_DIGITS: usize = 8;
 
 impl Backup {
-    /// The ID that people see.
+    /// Returns the short form of the ID, which is shown to users.
     pub fn short_id(&self) -> &str {
         self.id.get(..SHORT_ID_DIGITS).unwrap_or(&self.id)
     }
@@ -27,7 +27,7 @@ impl Backup {
 }
 
 impl backup::Kind {
-    /// The word in lists, and in the tags of snapshots.
+    /// Returns the name of this kind in lists and in the tags of snapshots.
     pub fn word(self) -> &'static str {
         match self {
             backup::Kind::Files => "files",
@@ -43,7 +43,7 @@ impl BackupRun {
         self.phase() >= Phase::Done
     }
 
-    /// The names of its volumes.
+    /// Returns the names of the run's volumes.
     pub fn names(&self) -> Vec<String> {
         self.volumes.iter().map(|volume| volume.name.clone()).collect()
     }
@@ -66,7 +66,7 @@ impl BackupRun {
             }
     }
 
-    /// The slot of the task that a drill stands for; 0 for other runs.
+    /// Returns the slot of the task that a drill stands for, or 0 for other runs.
     pub fn drill_slot(&self) -> u64 {
         self.drill.as_ref().map_or(0, |drill| drill.slot)
     }
@@ -85,7 +85,7 @@ impl BackupRun {
 }
 
 impl Kind {
-    /// The word in lists, metrics and keys.
+    /// Returns the name of this kind in lists, metrics and keys.
     pub fn word(self) -> &'static str {
         match self {
             Kind::Volumes => "volume",
@@ -99,7 +99,7 @@ impl Kind {
 }
 
 impl Phase {
-    /// The word in lists.
+    /// Returns the name of this phase in lists.
     pub fn word(self) -> &'static str {
         match self {
             Phase::Waiting => "waiting",
@@ -116,7 +116,7 @@ impl Phase {
 }
 
 impl Verdict {
-    /// The words in lists and metrics.
+    /// Returns the name of this verdict in lists and metrics.
     pub fn word(self) -> &'static str {
         match self {
             Verdict::Unspecified => "unknown",

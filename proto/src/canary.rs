@@ -16,8 +16,8 @@ pub const WAITING_MESSAGE: &str = "waiting for promotion";
 /// The beginning of the message while an aborted canary is rolled back.
 pub const ABORTED_MESSAGE: &str = "canary aborted: ";
 
-/// The message of a step that starts or holds. `None` without a canary, and after a failure has
-/// paused it.
+/// Returns the status message of a canary step that is starting or holding. Returns `None` without
+/// a canary update, and after a failure has paused it.
 pub fn step_message(service: &Service) -> Option<&str> {
     let message = service.update_status.as_ref()?.message.as_str();
     message.starts_with(STEP_MESSAGE).then_some(message)

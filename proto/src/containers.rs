@@ -19,7 +19,7 @@ pub enum Method {
 }
 
 impl ContainerOperation {
-    /// The only method that takes it.
+    /// Returns the only gRPC method that accepts this operation.
     pub fn method(self) -> Method {
         match self {
             Self::CreateExec | Self::Attach => Method::Exec,
@@ -70,7 +70,7 @@ impl ContainerCall {
 }
 
 impl ContainerFrame {
-    /// The call, if this is a client's first frame.
+    /// Returns the call, if this is a client's first frame.
     pub fn call(&self) -> Option<&ContainerCall> {
         match &self.kind {
             Some(Kind::Call(call)) => Some(call),

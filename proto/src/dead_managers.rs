@@ -11,7 +11,8 @@ pub const DEAD_AFTER_LABEL: &str = "skep.dead-managers.after";
 /// It goes with the next promotion.
 pub const DEMOTED_LABEL: &str = "skep.dead-managers.demoted";
 
-/// For how long a node could not be reached before the leader demoted it. `None` if it did not.
+/// Returns how long a node was unreachable before the leader demoted it, or `None` if the leader
+/// did not demote it.
 pub fn demoted_after(node: &Node) -> Option<&str> {
     let spec = node.spec.as_ref().filter(|spec| spec.desired_role() == NodeRole::Worker)?;
     spec.annotations.as_ref()?.labels.get(DEMOTED_LABEL).map(String::as_str)

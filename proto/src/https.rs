@@ -6,7 +6,7 @@ use crate::skep::{
 };
 
 impl Status {
-    /// As lists show it.
+    /// Returns the name of this status in lists.
     pub fn word(self) -> &'static str {
         match self {
             Status::Pending => "pending",
@@ -21,7 +21,7 @@ impl Status {
 }
 
 impl Source {
-    /// As lists show it.
+    /// Returns the name of this source in lists.
     pub fn word(self) -> &'static str {
         match self {
             Source::Ordered => "ordered",
@@ -32,12 +32,12 @@ impl Source {
 }
 
 impl CertificateSummary {
-    /// The problems of the certificate and of the route, in one line.
+    /// Joins the problems of the certificate and of the route into one line.
     pub fn problem_text(&self) -> String {
         [&self.problems[..], &self.route_problems].concat().join("; ")
     }
 
-    /// The state of the name, as a sentence.
+    /// Describes the state of the host name's certificate in a sentence.
     pub fn sentence(&self) -> String {
         let state = format!("the certificate of {} is {}", self.name, self.status().word());
         let state = match self.status() {

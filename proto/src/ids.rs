@@ -46,13 +46,13 @@ impl Id {
         Id::of_checked(&text.as_bytes()[1..=ID_LEN])
     }
 
-    /// The id as text.
+    /// Returns the ID as text.
     pub fn as_str(&self) -> &str {
         // Ids contain checked ASCII only.
         std::str::from_utf8(self.as_bytes()).unwrap_or_default()
     }
 
-    /// The bytes of the text. `MIN` and `MAX` have none.
+    /// Returns the bytes of the ID's text. They are empty for `MIN` and `MAX`.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         self.bytes.get(..usize::from(self.bytes[ID_MAX_LEN])).unwrap_or_default()
@@ -186,7 +186,7 @@ macro_rules! typed_ids {
                 $name(Id::random(rng))
             }
 
-            /// The id as text.
+            /// Returns the ID as text.
             pub fn as_str(&self) -> &str {
                 self.0.as_str()
             }

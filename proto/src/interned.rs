@@ -48,7 +48,7 @@ impl<M> Interned<M> {
 }
 
 impl<M: Clone> Interned<M> {
-    /// The message itself; copied if it is shared.
+    /// Unwraps the message, and copies it if it is shared.
     pub fn into_message(this: Interned<M>) -> M {
         Arc::unwrap_or_clone(this.0).message
     }
@@ -65,7 +65,7 @@ impl<M: Message + Default> Interned<M> {
 }
 
 impl<M: Message> Interned<M> {
-    /// The encoded message, without field key and length.
+    /// Returns the encoded message, without field key and length. The encoding is cached.
     pub fn encoded(this: &Interned<M>) -> &[u8] {
         this.0.encoded.get_or_init(|| this.0.message.encode_to_vec().into())
     }

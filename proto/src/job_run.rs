@@ -3,7 +3,7 @@
 use crate::skep::JobRunState;
 
 impl JobRunState {
-    /// The state as commands and events print it.
+    /// Returns the name of this state as commands and events print it.
     pub fn word(self) -> &'static str {
         match self {
             JobRunState::Running => "running",

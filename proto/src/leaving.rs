@@ -6,7 +6,7 @@ use crate::swarmkit::{Task, TaskState};
 /// that is over.
 pub const LEAVING_LABEL: &str = "skep.leaving";
 
-/// The delay of a task that is leaving; `None` for other tasks.
+/// Returns the drain delay of a task that is leaving, or `None` for other tasks.
 pub fn delay(task: &Task) -> Option<&str> {
     if task.desired_state <= TaskState::Complete as i32 {
         return None;

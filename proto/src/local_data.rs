@@ -11,7 +11,8 @@ pub const DISPOSABLE: &str = "disposable";
 /// File systems for which the `local` driver keeps no data on the node.
 const SHARED_TYPES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];
 
-/// The local volumes and writable bind mounts of a task, each as words such as `volume data`.
+/// Describes the local volumes and writable bind mounts of a task, each in words such as `volume
+/// data`.
 pub fn local_data(spec: &TaskSpec) -> Vec<String> {
     let Some(container) = spec.container() else { return Vec::new() };
     container.mounts.iter().filter_map(described).collect()

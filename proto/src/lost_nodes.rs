@@ -17,12 +17,12 @@ pub const LOST_AFTER_LABEL: &str = "skep.lost-after";
 /// are.
 const HELD_MESSAGE: &str = "heartbeat failure: ";
 
-/// The status message of a node that is silent, and for this reason not declared down.
+/// Formats the status message of a silent node that is not declared down for this reason.
 pub fn held_message(reason: impl fmt::Display) -> String {
     format!("{HELD_MESSAGE}{reason}")
 }
 
-/// Why a silent node is not declared down. `None` if it is not such a node.
+/// Returns why a silent node is not declared down, or `None` for any other node.
 pub fn held_reason(node: &Node) -> Option<&str> {
     let status = node.status.as_ref().filter(|status| status.state() == State::Unknown)?;
     status.message.strip_prefix(HELD_MESSAGE)
@@ -45,7 +45,7 @@ pub enum NodeShare {
 }
 
 impl NodeShare {
-    /// The number, for a cluster with this many nodes.
+    /// Converts the share to a number of nodes, in a cluster of this size.
     pub fn of(self, nodes: usize) -> usize {
         match self {
             NodeShare::Count(count) => count,
@@ -96,15 +96,15 @@ impl fmt::Display for NodeShare {
 /// containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostNodeLimits {
-    /// How many at once. `None` is the default.
+    /// How many nodes may be declared down at once. `None` means the default.
     pub at_once: Option<NodeShare>,
-    /// How many more in a minute. `None` is the default.
+    /// How many more nodes may be declared down per minute. `None` means the default.
     pub per_minute: Option<NodeShare>,
 }
 
 impl LostNodeLimits {
-    /// The cluster's limits. A label that cannot be read counts as absent; [`read`](Self::read)
-    /// says why.
+    /// Returns the cluster's limits. An invalid label counts as absent; [`read`](Self::read) says
+    /// why it is invalid.
     pub fn of(cluster: Option<&Cluster>) -> LostNodeLimits {
         let spec = cluster.and_then(|cluster| cluster.spec.as_ref());
         let Some(annotations) = spec.and_then(|spec| spec.annotations.as_ref()) else {
@@ -114,7 +114,8 @@ impl LostNodeLimits {
         LostNodeLimits { at_once: share(AT_ONCE_LABEL), per_minute: share(PER_MINUTE_LABEL) }
     }
 
-    /// The limits in the labels of a cluster's spec, or the label and what is wrong with it.
+    /// Parses the limits in the labels of a cluster's spec. The error names the label and what is
+    /// wrong with it.
     pub fn read(
         labels: &BTreeMap<String, String>,
     ) -> Result<LostNodeLimits, (&'static str, InvalidNodeShare)> {
@@ -124,7 +125,7 @@ impl LostNodeLimits {
         })
     }
 
-    /// How many nodes may be declared down at once, in a cluster of this size.
+    /// Returns how many nodes may be declared down at once, in a cluster of this size.
     pub fn at_once(&self, nodes: usize) -> usize {
         match self.at_once {
             Some(share) => share.of(nodes),
@@ -132,7 +133,7 @@ impl LostNodeLimits {
         }
     }
 
-    /// How many more may follow in a minute.
+    /// Returns how many more nodes may be declared down per minute, in a cluster of this size.
     pub fn per_minute(&self, nodes: usize) -> usize {
         self.per_minute.unwrap_or(PER_MINUTE_DEFAULT).of(nodes)
     }

@@ -54,7 +54,8 @@ pub struct Drain {
 }
 
 impl Drain {
-    /// How the node is being emptied; `None` if it is not. Another availability ends it.
+    /// Returns how the node is being drained, or `None` if it is not. Any availability other than
+    /// `pause` ends the drain.
     pub fn of(node: &Node) -> Option<Drain> {
         let spec = node.spec.as_ref().filter(|s| s.availability() == Availability::Pause)?;
         spec.annotations.as_ref()?.labels.get(DRAIN_LABEL).map(|text| Drain::read(text))
@@ -116,7 +117,7 @@ impl fmt::Display for MoveReason {
 /// The move of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskMove {
-    /// Why it moves.
+    /// Why the task moves.
     pub reason: MoveReason,
     /// The node that it leaves.
     pub from: NodeId,
@@ -125,12 +126,12 @@ pub struct TaskMove {
 }
 
 impl TaskMove {
-    /// The move that the task is to make; `None` if it stays.
+    /// Returns the move that is planned for the task, or `None` if it stays.
     pub fn planned(task: &Task) -> Option<TaskMove> {
         read(task.annotations.as_ref(), MOVE_LABEL)
     }
 
-    /// The move that the task was made for.
+    /// Returns the move that the task was created for.
     pub fn made(task: &Task) -> Option<TaskMove> {
         read(task.annotations.as_ref(), MOVED_LABEL)
     }

@@ -23,7 +23,7 @@ pub struct SubnetStatus {
     pub available: u64,
 }
 
-/// The `appdata` of a request that asks for it.
+/// Builds the `appdata` of a request that asks for a network's status.
 pub fn question() -> Any {
     pack(QUESTION, &GetNetworkExtraOptions { with_ipam_status: true })
 }
@@ -34,7 +34,7 @@ pub fn is_asked(appdata: Option<&Any>) -> Result<bool, DecodeError> {
     Ok(options.is_some_and(|options| options.with_ipam_status))
 }
 
-/// The `extra` of a network with these subnets.
+/// Builds the `extra` field of a network, with the status of these subnets.
 pub fn answer(subnets: impl IntoIterator<Item = SubnetStatus>) -> Any {
     let ipam_status = |status: SubnetStatus| IpamStatus {
         subnet: subnet_bytes(status.subnet).into(),
@@ -61,7 +61,7 @@ fn pack(name: &str, message: &impl Message) -> Any {
     Any { type_url: format!("type.googleapis.com/{name}"), value: message.encode_to_vec() }
 }
 
-/// The message, if it is the one of this name.
+/// Decodes the message in `any`, if its type has this name.
 fn unpack<M: Message + Default>(name: &str, any: Option<&Any>) -> Result<Option<M>, DecodeError> {
     let is_it = |any: &&Any| any.type_url.rsplit('/').next() == Some(name);
     any.filter(is_it).map(|any| M::decode(any.value.as_slice())).transpose()
@@ -87,7 +87,7 @@ fn subnet_of(bytes: &[u8]) -> Option<(IpAddr, u8)> {
 mod tests {
     use super::*;
 
-    /// The bytes that a Docker Engine writes.
+    /// Compares the encoding with the bytes that a Docker Engine writes.
     #[test]
     fn question_and_answer_are_those_of_engines() {
         let question = question();

@@ -43,17 +43,17 @@ pub const MANAGER: &str = "manager";
 /// The worker role in labels and constraints.
 pub const WORKER: &str = "worker";
 
-/// The value of a node's label.
+/// Returns the value of a node's label.
 pub fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     node.spec.as_ref()?.annotations.as_ref()?.labels.get(key).map(String::as_str)
 }
 
-/// The labels of a node, for changing them.
+/// Returns the labels of a node for modification.
 pub fn labels_mut(node: &mut Node) -> &mut BTreeMap<String, String> {
     &mut node.spec.get_or_insert_default().annotations.get_or_insert_default().labels
 }
 
-/// The labels of a node that the leader maintains.
+/// Returns the labels of a node that the leader maintains.
 pub fn pair_labels(node: &Node) -> impl Iterator<Item = (&String, &String)> {
     let annotations = node.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.into_iter().flat_map(|a| &a.labels).filter(|(key, _)| key.starts_with(PREFIX))
@@ -74,7 +74,7 @@ pub fn keep_pair_labels(spec: &mut NodeSpec, stored: &Node) {
     }
 }
 
-/// The ID of the node that this one names as the other half of its pair.
+/// Returns the ID of the node that this one names as the other half of its pair.
 pub fn partner_id(node: &Node) -> Option<&str> {
     label(node, DAEMON_LABEL).or_else(|| label(node, ENGINE_LABEL))
 }
@@ -95,7 +95,7 @@ pub fn is_placed_as_worker(node: &Node) -> bool {
     is_managers_engine(node) && label(node, PLACEMENT_ROLE_LABEL) == Some(WORKER)
 }
 
-/// The value of `node.role` in constraints.
+/// Returns the value that `node.role` has for this node in constraints.
 pub fn placement_role(node: &Node) -> NodeRole {
     if is_managers_engine(node) && !is_placed_as_worker(node) {
         NodeRole::Manager
@@ -104,9 +104,9 @@ pub fn placement_role(node: &Node) -> NodeRole {
     }
 }
 
-/// Why a paired engine cannot become a manager while its daemon is one at `daemon_addr`. By default
-/// it would listen on port 2377, and if the daemon has that port, the engine stays down until it is
-/// reset.
+/// Returns why a paired engine cannot become a manager while its daemon is one at `daemon_addr`. By
+/// default the engine would listen on port 2377, and if the daemon has that port, the engine stays
+/// down until it is reset.
 pub fn port_conflict(engine: &Node, daemon_addr: &str) -> Option<String> {
     (label(engine, OWN_PORT_LABEL).is_none() && daemon_addr.ends_with(":2377")).then(|| format!(
         "the Docker Engine of node {} cannot become a manager while skepd on its machine uses port 2377; restart that \

@@ -18,7 +18,7 @@ impl TaskSpec {
 }
 
 impl ServiceSpec {
-    /// The container of its tasks.
+    /// Returns the container spec of the service's tasks.
     pub fn container(&self) -> Option<&ContainerSpec> {
         self.task.as_ref()?.container()
     }
@@ -30,14 +30,14 @@ impl ServiceSpec {
 }
 
 impl Service {
-    /// The spec of its next task.
+    /// Returns the spec that the service's next task gets.
     pub fn task_spec(&self) -> Option<&TaskSpec> {
         self.spec.as_ref()?.task.as_deref()
     }
 }
 
 impl Task {
-    /// The container in its spec.
+    /// Returns the container spec of the task.
     pub fn container(&self) -> Option<&ContainerSpec> {
         self.spec.as_ref()?.container()
     }

@@ -38,14 +38,16 @@ fn split(text: &str) -> Option<Parts<'_>> {
     (parts.names_manager || names(WORKER)).then_some(parts)
 }
 
-/// The only role that a constraint in the role form accepts. `None` for other constraints.
+/// Returns the only role that a constraint in the role form accepts, or `None` for other
+/// constraints.
 pub fn required_role(text: &str) -> Option<NodeRole> {
     let parts = split(text).filter(|parts| parts.key.trim().eq_ignore_ascii_case(ROLE_KEY))?;
     Some(if parts.names_manager == parts.is_equal { NodeRole::Manager } else { NodeRole::Worker })
 }
 
 impl Form {
-    /// The constraint in this form. `None` unless it is a role constraint in the other form.
+    /// Translates a role constraint from the other form into this one. Returns `None` for any other
+    /// constraint.
     pub fn translate(self, text: &str) -> Option<String> {
         let Parts { key, is_equal, value, names_manager } = split(text)?;
         let label = if names_manager { IS_LABEL } else { IS_NOT_LABEL };
@@ -93,7 +95,7 @@ impl Form {
     }
 }
 
-/// The service with its role constraints as the user wrote them.
+/// Returns the service with its role constraints as the user wrote them.
 pub fn as_written(mut service: Service) -> Service {
     Form::Role.apply_to_service(&mut service);
     service

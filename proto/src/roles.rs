@@ -36,7 +36,7 @@ impl Permission {
         Permission::Administer,
     ];
 
-    /// The weakest role that has it.
+    /// Returns the weakest role that has this permission.
     pub fn role(self) -> Role {
         match self {
             Permission::Discover => Role::Discovery,
@@ -65,7 +65,7 @@ impl fmt::Display for Permission {
 }
 
 impl Role {
-    /// Its strongest permission; none for the role of a later version.
+    /// Returns the role's strongest permission, or `None` for a role of a later version.
     pub fn permission(self) -> Option<Permission> {
         Permission::ALL.into_iter().find(|permission| permission.role() == self)
     }

@@ -5,12 +5,12 @@ use crate::{ids::NodeId, swarmkit::Task};
 /// Label of a task: the ID of the only node that it may be assigned to.
 pub const PINNED_LABEL: &str = "skep.pinned-to";
 
-/// The node that the task is pinned to.
+/// Returns the node that the task is pinned to.
 pub fn pinned_node(task: &Task) -> Option<NodeId> {
     task.annotations.as_ref()?.labels.get(PINNED_LABEL)?.parse().ok()
 }
 
-/// The only node that can run the task: its own, or the one that it is pinned to.
+/// Returns the only node that can run the task: the one that it is assigned to, or else pinned to.
 pub fn required_node(task: &Task) -> Option<NodeId> {
     task.node_id.parse().ok().or_else(|| pinned_node(task))
 }

@@ -6,7 +6,7 @@ use crate::{
 };
 
 impl TaskSummary {
-    /// The summary of a task to which this has happened.
+    /// Summarizes a task, together with the `action` that has happened to it.
     pub fn of(task: &Task, action: WatchActionKind) -> TaskSummary {
         let (spec, status) = (task.spec.as_deref(), task.status.as_ref());
         let reserved = spec.and_then(reservations);
@@ -34,7 +34,7 @@ pub fn reservations(spec: &TaskSpec) -> Option<&Resources> {
     spec.resources.as_ref()?.reservations.as_ref()
 }
 
-/// The image without the digest, which people do not read.
+/// Returns the task's image without the digest, which people do not read.
 pub fn image(spec: &TaskSpec) -> &str {
     spec.container().map_or("", |container| {
         container.image.split_once('@').map_or(&container.image, |(name, _)| name)

@@ -57,7 +57,7 @@ impl VolumeOperation {
 }
 
 impl Kind {
-    /// The word in lists and events.
+    /// Returns the name of this kind in lists and events.
     pub fn word(self) -> &'static str {
         match self {
             Kind::Move => "move",
@@ -69,7 +69,7 @@ impl Kind {
 }
 
 impl Phase {
-    /// The word in lists and events.
+    /// Returns the name of this phase in lists and events.
     pub fn word(self) -> &'static str {
         match self {
             Phase::Preparing => "preparing",

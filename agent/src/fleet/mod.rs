@@ -153,12 +153,12 @@ impl Fleet {
         Ok(())
     }
 
-    /// The workers, by number.
+    /// Returns the workers, indexed by their number.
     pub fn workers(&self) -> &[Worker] {
         &self.workers
     }
 
-    /// The worker with this node id.
+    /// Finds the worker with this node ID.
     pub fn worker_of(&self, node_id: &str) -> Option<&Worker> {
         self.workers.iter().find(|worker| worker.id() == node_id)
     }

@@ -55,27 +55,27 @@ impl Worker {
         Worker { hostname, security, node, remotes, agent, renewals, running }
     }
 
-    /// The host name.
+    /// Returns the worker's host name.
     pub fn hostname(&self) -> &str {
         &self.hostname
     }
 
-    /// The node ID.
+    /// Returns the worker's node ID.
     pub fn id(&self) -> &str {
         self.node.id()
     }
 
-    /// The node with its tasks.
+    /// Returns the simulated node that holds the worker's tasks.
     pub fn node(&self) -> &Arc<SimulatedNode> {
         &self.node
     }
 
-    /// Its identity, for calling managers as this worker.
+    /// Returns the worker's TLS identity, for calling managers as this worker.
     pub fn security(&self) -> &SecurityConfig {
         &self.security
     }
 
-    /// The addresses of the managers that it knows.
+    /// Returns the addresses of the managers that the worker knows.
     pub fn known_managers(&self) -> Vec<String> {
         self.remotes.watch().borrow().iter().map(|remote| remote.addr.clone()).collect()
     }
@@ -130,7 +130,8 @@ impl Worker {
         self.link_as(&self.security, reports, answer, seed)
     }
 
-    /// Like [`link`](Self::link), in the name of the daemon that this worker is paired with.
+    /// Runs a link like [`link`](Self::link), but with the identity of the daemon that this worker
+    /// is paired with.
     pub fn link_as(
         &self,
         daemon: &SecurityConfig,

@@ -68,7 +68,7 @@ impl Invariants {
         self.state.lock().broken.clone()
     }
 
-    /// The tasks that were told to stop since the last call.
+    /// Returns the tasks that were told to stop since the last call.
     pub fn take_stops(&self) -> Vec<Stop> {
         std::mem::take(&mut self.state.lock().stops)
     }

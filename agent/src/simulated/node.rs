@@ -79,18 +79,20 @@ impl SimulatedNode {
         })
     }
 
-    /// The node ID.
+    /// Returns the node ID.
     pub fn id(&self) -> &str {
         &self.config.node_id
     }
 
-    /// Its tasks and their states, including ended ones that the managers have not removed.
+    /// Returns the node's tasks and their states, including ended ones that the managers have not
+    /// removed.
     pub fn tasks(&self) -> Vec<(Arc<TaskInfo>, TaskState)> {
         let state = self.state.lock();
         state.tasks.values().map(|t| (t.info.clone(), t.lifecycle.state())).collect()
     }
 
-    /// The started tasks that a changed assignment has interrupted, with their states at that time.
+    /// Returns the started tasks that a changed assignment has interrupted, with their states at
+    /// that time.
     pub fn interrupted(&self) -> BTreeMap<TaskId, TaskState> {
         self.state.lock().interrupted.clone()
     }
@@ -106,7 +108,7 @@ impl SimulatedNode {
         self.state.lock().held.iter().cloned().collect()
     }
 
-    /// The plugins' IDs of the cluster volumes that are mounted.
+    /// Returns the mounted cluster volumes, by the IDs that their plugins gave them.
     pub fn volumes(&self) -> BTreeSet<String> {
         self.state.lock().volumes.clone()
     }
@@ -133,7 +135,7 @@ impl SimulatedNode {
         self.arrivals.subscribe()
     }
 
-    /// The selected tasks that have a log.
+    /// Returns the IDs of this node's tasks that a log selector matches.
     pub(super) fn selected(&self, selector: &LogSelector) -> Vec<TaskId> {
         let all = self.state.lock();
         let named = |task: &&SimulatedTask| {
@@ -144,7 +146,7 @@ impl SimulatedNode {
         all.tasks.values().filter(named).map(|task| task.info.id).collect()
     }
 
-    /// The data of a task's log; `None` if the task is not here.
+    /// Returns what is needed to generate a task's log, or `None` if the task is not on this node.
     pub(super) fn log_of(&self, id: TaskId) -> Option<LogSource> {
         let all = self.state.lock();
         let task = all.tasks.get(&id)?;
@@ -290,7 +292,7 @@ pub(super) struct LogSource {
     pub ended: bool,
 }
 
-/// The task in a change, if there is one.
+/// Returns the task in an assignment change, if the change is about a task.
 pub(super) fn task_of(change: &AssignmentChange) -> Option<(TaskId, &Task)> {
     match &change.assignment {
         Some(Assignment { item: Some(Item::Task(task)) }) => Some((task.id.parse().ok()?, task)),

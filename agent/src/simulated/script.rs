@@ -167,8 +167,8 @@ impl Script {
         Ok(script)
     }
 
-    /// The script of a single task, with its random choices made. Depends only on the seed and the
-    /// task id.
+    /// Returns the script for a single task, with its random choices made. The result depends only
+    /// on the seed and the task ID.
     pub fn plan(&self, seed: u64, task: TaskId) -> Script {
         if self.jitter == 0.0 && self.chance == 1.0 {
             return self.clone();

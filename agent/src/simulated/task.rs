@@ -29,11 +29,11 @@ const UNKNOWN_EXIT_CODE: i32 = -1;
 pub struct TaskInfo {
     /// The task ID.
     pub id: TaskId,
-    /// Its service's id; empty if it has none.
+    /// The ID of the task's service, or empty if it has none.
     pub service_id: String,
     /// The service's name.
     pub service_name: String,
-    /// Its slot; 0 for global services.
+    /// The task's slot, or 0 in a global service.
     pub slot: u64,
     /// The version of its service's spec.
     pub spec_version: u64,
@@ -59,7 +59,7 @@ pub(super) struct SimulatedTask {
     doing: Option<(Work, Option<Instant>)>,
     /// Secrets and configs that it needs to start.
     needs: Vec<String>,
-    /// Why it is rejected.
+    /// Why the task is rejected, if it is.
     refused: Option<String>,
     ports: Option<PortStatus>,
     /// It had ended before this node got it, so the node has never reported it.
@@ -72,7 +72,7 @@ pub(super) struct SimulatedTask {
 pub(super) struct Advanced {
     /// The status to report; `None` if nothing changed.
     pub status: Option<TaskStatus>,
-    /// When to advance again; `None`: only after a new assignment.
+    /// When to advance the task again. `None` means only after a new assignment.
     pub due: Option<Instant>,
 }
 
@@ -135,21 +135,23 @@ impl SimulatedTask {
         true
     }
 
-    /// The status that an engine sends again when its wait for a running task is interrupted.
+    /// Returns the status that an engine sends again when its wait for a running task is
+    /// interrupted.
     pub fn repeated_after_interruption(&self, wall: SystemTime) -> Option<TaskStatus> {
         let runs = self.lifecycle.state() == TaskState::Running;
         runs.then(|| self.status(wall, Some((UNKNOWN_EXIT_CODE, String::new()))))
     }
 
-    /// The status to report if the managers have forgotten that the task has ended, as after a
-    /// restore.
+    /// Returns the status to report if the managers have forgotten that the task has ended, as
+    /// after a restore.
     pub fn forgotten_end(&self, assigned: &Task, wall: SystemTime) -> Option<TaskStatus> {
         let is_alive = |status: &TaskStatus| status.state() <= TaskState::Running;
         (self.has_arrived_ended && assigned.status.as_ref().is_some_and(is_alive))
             .then(|| self.status(wall, None))
     }
 
-    /// The status that an engine sends again while it stops a running task, with the current time.
+    /// Returns the status that an engine sends again while it stops a running task, with the
+    /// current time.
     pub fn repeated_in_stop(&self, wall: SystemTime) -> Option<TaskStatus> {
         let is_stopping = self.lifecycle.state() == TaskState::Running
             && self.lifecycle.step() == Step::Work(Work::Stop);
@@ -189,7 +191,7 @@ impl SimulatedTask {
         Advanced { status, due }
     }
 
-    /// The end of the current work, which is started if necessary.
+    /// Returns when `work` ends, and starts it if it is not in progress yet.
     fn due(&mut self, work: Work, now: Instant) -> Option<Instant> {
         match self.doing {
             Some((doing, due)) if doing == work => due,
@@ -278,8 +280,8 @@ fn fingerprint(task: &Task) -> u64 {
     hasher.finish()
 }
 
-/// The status that an engine sends again after its restart, with the current time: that of each
-/// ended task that has a container.
+/// Returns the status that an engine sends again after its restart, with the current time. It does
+/// so for each ended task that has a container.
 pub(super) fn repeated_after_restart(task: &Task, wall: SystemTime) -> Option<TaskStatus> {
     let status = task.status.as_ref().filter(|status| status.runtime_status.is_some())?;
     (TaskState::Complete..=TaskState::Failed).contains(&status.state()).then(|| TaskStatus {
@@ -290,14 +292,14 @@ pub(super) fn repeated_after_restart(task: &Task, wall: SystemTime) -> Option<Ta
     })
 }
 
-/// The error of a task that managers consider started, but that this node does not have, because it
-/// was restarted.
+/// Returns the error for a task that managers consider started, but that this node has lost in a
+/// restart.
 fn lost(state: TaskState) -> Option<String> {
     let started = (TaskState::Starting..=TaskState::Running).contains(&state);
     started.then(|| "the node was restarted and the task is gone".to_owned())
 }
 
-/// The secrets and configs of a task.
+/// Returns the IDs of the secrets and configs that a task needs.
 fn needs(task: &Task, container: Option<&ContainerSpec>) -> Vec<String> {
     let mut needs = Vec::new();
     if let Some(container) = container {
@@ -312,7 +314,7 @@ fn needs(task: &Task, container: Option<&ContainerSpec>) -> Vec<String> {
     needs
 }
 
-/// The published host ports of a task.
+/// Returns the ports that a task publishes in host mode.
 fn host_ports(task: &Task) -> Option<PortStatus> {
     let ports = task.endpoint.as_ref()?.ports.iter();
     let host = ports.filter(|port| port.publish_mode() == PublishMode::Host);

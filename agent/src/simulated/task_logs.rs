@@ -54,7 +54,7 @@ impl LogRequest {
     }
 }
 
-/// The logs of the selected tasks; with `follow`, also of later tasks.
+/// Streams the logs of the selected tasks. With `follow`, later tasks are included.
 pub(super) fn stream(
     node: Weak<SimulatedNode>,
     selector: LogSelector,
@@ -176,7 +176,7 @@ fn lines_within(time: Duration, interval: Duration) -> u64 {
     u64::try_from(time.as_nanos() / interval.as_nanos().max(1)).unwrap_or(u64::MAX - 1) + 1
 }
 
-/// When a line is printed, relative to the start.
+/// Returns when the line with this number is printed, relative to the task's start.
 fn at(number: u64, interval: Duration) -> Duration {
     Duration::from_nanos(
         u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).saturating_mul(number),

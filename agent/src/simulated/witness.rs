@@ -13,12 +13,13 @@ pub trait Witness: Send + Sync + 'static {
         let _ = (node, session_id);
     }
 
-    /// The session has had a message. A leader sends one when it opens or resumes the session.
+    /// Notes that a session message has arrived. A leader sends one when it opens or resumes the
+    /// session.
     fn session_message_received(&self, node: &SimulatedNode) {
         let _ = node;
     }
 
-    /// The stored node has changed, as the managers have sent it.
+    /// Receives the stored node, as the managers have sent it, whenever it has changed.
     fn configured(&self, node: &SimulatedNode, stored: &Node) {
         let _ = (node, stored);
     }

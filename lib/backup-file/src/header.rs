@@ -46,7 +46,7 @@ const ITERATIONS_MAX: u32 = 20_000_000;
 /// The key that encrypts the blocks of one file.
 pub type Key = Zeroizing<[u8; KEY_BYTES]>;
 
-/// The first bytes of what `data` hashes to.
+/// Returns the first bytes of the SHA-256 hash of `data`.
 pub fn checksum(data: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = digest(&SHA256, data);
     digest.as_ref().first_chunk().copied().unwrap_or_default()
@@ -123,7 +123,8 @@ pub fn read(input: &mut impl Read, passphrase: Option<&Passphrase>) -> Result<Ke
     }
 }
 
-/// The key, and what shows that it is the right one.
+/// Derives the key from the passphrase, together with a check value that shows whether the key is
+/// right.
 fn derived(
     passphrase: Option<&Passphrase>,
     salt: &[u8],

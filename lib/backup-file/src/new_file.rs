@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 
 use crate::{BackupError, Passphrase, Reader};
 
-/// How the names of unfinished files begin. Only a crash leaves one behind.
+/// The name prefix of unfinished files. Only a crash leaves one behind.
 const UNFINISHED: &str = ".skep-backup-";
 
 /// A file that is not in its place yet. Nothing is left of it when it is dropped. Methods block on
@@ -41,7 +41,7 @@ impl NewFile {
         Ok(NewFile { file, path: path.to_owned(), replace })
     }
 
-    /// The file to write to.
+    /// Returns the temporary file to write to.
     pub fn file(&self) -> &File {
         self.file.as_file()
     }

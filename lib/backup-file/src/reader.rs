@@ -36,7 +36,7 @@ impl<R: Read> Reader<R> {
         Ok(Reader { input, cipher, facts, read: 0 })
     }
 
-    /// The facts.
+    /// Returns the facts that the file records about the backup.
     pub fn facts(&self) -> &BackupFacts {
         &self.facts
     }

@@ -44,7 +44,8 @@ impl Attributes<'_> {
         Ok(attributes)
     }
 
-    /// Also removes all others, such as an ACL that a new file has inherited.
+    /// Sets these extended attributes and removes all others, such as an ACL that a new file has
+    /// inherited.
     pub fn replace(&self, attributes: &[Attribute]) -> io::Result<()> {
         for name in self.names()? {
             match self {

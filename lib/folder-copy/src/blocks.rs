@@ -140,12 +140,12 @@ pub fn checksum(data: &[u8]) -> u64 {
     XxHash3_64::oneshot(data)
 }
 
-/// The start of the next chunk that has data, or else `size`.
+/// Returns the start of the next chunk that has data, or `size` if there is none.
 fn next_chunk(file: &File, offset: u64, size: u64) -> io::Result<u64> {
     Ok(next_data(file, offset)?.map_or(size, |data| size.min(data - data % CHUNK_BYTES as u64)))
 }
 
-/// The first position from `offset` on that is not in a hole.
+/// Returns the first position at or after `offset` that is not in a hole.
 pub fn next_data(file: &File, offset: u64) -> io::Result<Option<u64>> {
     match seek(file, SeekFrom::Data(offset)) {
         Err(Errno::NXIO) => Ok(None),

@@ -49,7 +49,7 @@ pub struct Attribute {
 }
 
 impl Entry {
-    /// The entry without its link and its attributes.
+    /// Builds an entry from a file's `stat`, without its link target and its extended attributes.
     pub fn of(path: &[u8], stat: &Stat) -> Entry {
         let is_file = kind(stat) == FileType::RegularFile;
         Entry {
@@ -78,7 +78,7 @@ pub fn kind(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
 }
 
-/// The type and the permissions. macOS has them in a smaller number.
+/// Returns the file type and permission bits as a `u32`. macOS uses a smaller type for them.
 pub fn mode(stat: &Stat) -> u32 {
     stat.st_mode as _
 }
@@ -92,7 +92,7 @@ pub fn allocated_bytes(stat: &Stat) -> u64 {
 pub struct HardLinks(HashMap<[u64; 2], Vec<u8>>);
 
 impl HardLinks {
-    /// The entry for a further path of a file that was added before.
+    /// Returns a hard link entry if `path` is another name of a file that was added before.
     pub fn find(&self, path: &[u8], stat: &Stat) -> Option<Entry> {
         let link = self.0.get(&Self::key(stat)?)?.clone();
         Some(Entry { link, is_hard_link: true, size: 0, is_sparse: false, ..Entry::of(path, stat) })

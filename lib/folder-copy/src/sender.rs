@@ -62,7 +62,7 @@ impl Sender {
         Sender { root: root.to_owned(), sent, blocks, round: 0, recent_from: 0, devices }
     }
 
-    /// The folder that it sends.
+    /// Returns the path of the folder that is sent.
     pub fn root(&self) -> &Path {
         &self.root
     }

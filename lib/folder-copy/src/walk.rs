@@ -148,7 +148,7 @@ fn walk_at(
     Ok(())
 }
 
-/// The sum of a hash over everything in a folder.
+/// Adds up `hash` over everything in a folder.
 pub fn sum(root: &Path, hash: fn(&Found<'_>) -> u64) -> io::Result<u64> {
     let mut sum = 0_u64;
     walk(root, &mut |found| {
@@ -167,7 +167,7 @@ pub struct Size {
     pub files: u64,
 }
 
-/// The space that the content of a folder takes.
+/// Measures the disk space and the number of files in a folder. Hard links count once.
 pub fn measure(root: &Path) -> io::Result<Size> {
     let (mut size, mut links) = (Size::default(), HardLinks::default());
     walk(root, &mut |Found { path, stat, .. }| {

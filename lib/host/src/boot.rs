@@ -2,8 +2,8 @@
 
 use std::fs;
 
-/// The kernel's boot ID, and the start time of the init process. A machine that is a system
-/// container keeps the former when it reboots.
+/// Identifies the current boot by the kernel's boot ID and the start time of the init process. The
+/// boot ID alone is not enough, because a system container keeps it when it reboots.
 pub fn current_boot() -> String {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let stat = read("/proc/1/stat");

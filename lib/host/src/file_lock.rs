@@ -16,7 +16,7 @@ impl FileLock {
         Ok(FileLock(file))
     }
 
-    /// The locked file.
+    /// Returns the locked file.
     pub fn file(&self) -> &File {
         &self.0
     }

@@ -75,7 +75,7 @@ impl Listener {
         TcpListener::bind(addr).await.map(Listener::Tcp)
     }
 
-    /// The next connection, and the address of its peer. Safe to drop.
+    /// Accepts the next connection, and returns it with the address of its peer. Safe to cancel.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         Ok(match self {
             Listener::Tcp(listener) => {
@@ -91,7 +91,7 @@ impl Listener {
         })
     }
 
-    /// The bound address.
+    /// Returns the address that the listener is bound to.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Listener::Tcp(listener) => listener.local_addr(),

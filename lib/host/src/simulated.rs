@@ -28,9 +28,9 @@ pub trait SimulatedStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 /// A simulated listener.
 pub trait SimulatedListener: Send + Sync {
-    /// The next connection, and the address of its peer.
+    /// Polls for the next connection and the address of its peer.
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedStream>, SocketAddr)>;
-    /// The local IP address and port.
+    /// Returns the local IP address and port.
     fn local_addr(&self) -> SocketAddr;
 }
 
@@ -46,7 +46,7 @@ pub fn enter<R>(host: Arc<dyn SimulatedHost>, work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// The simulated machine that the calling code runs on; `None` on a real one.
+/// Returns the simulated machine that the calling code runs on, or `None` on a real one.
 pub fn current() -> Option<Arc<dyn SimulatedHost>> {
     CURRENT.with_borrow(Clone::clone)
 }

@@ -9,8 +9,8 @@ use crate::simulated::current;
 
 type AnyResult = Box<dyn Any + Send>;
 
-/// Like tokio's function of this name: the work starts at once, and continues if the future is
-/// dropped. `work` must not wait for other tasks.
+/// Runs blocking work like tokio's function of this name: the work starts at once, and continues if
+/// the future is dropped. `work` must not wait for other tasks.
 pub fn spawn_blocking<R: Send + 'static, W: FnOnce() -> R + Send + 'static>(
     work: W,
 ) -> impl Future<Output = Result<R, JoinError>> + Send + Unpin + use<R, W> {
@@ -18,7 +18,8 @@ pub fn spawn_blocking<R: Send + 'static, W: FnOnce() -> R + Send + 'static>(
         .map(|result| Ok(*result?.downcast().expect("the result has the type that `work` returns")))
 }
 
-/// Not generic, because tokio's code for a task is compiled six times for each type of work.
+/// Spawns boxed work. This is not generic, because tokio's code for a task is compiled six times
+/// for each type of work.
 fn spawn_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     match current() {
         Some(_) => tokio::spawn(async { work() }),

@@ -157,8 +157,8 @@ impl Call {
         self.end(output);
     }
 
-    /// The response is complete, so the peer can keep the rest of its request (RFC 9113, section
-    /// 8.1).
+    /// Ends the call once the response is complete. If the request is unfinished, the stream is
+    /// reset, so that the peer stops sending it (RFC 9113, section 8.1).
     fn end(&mut self, output: &mut Output) {
         if self.request.is_some() {
             output.reset(self.stream, Code::NoError);

@@ -21,8 +21,8 @@ use crate::{
 /// handler reads it: the windows of the streams bound the memory, and an unread stream cannot block
 /// a heartbeat.
 const WINDOW_BYTES: u32 = 1024 * 1024;
-/// How many more streams may be reset than calls end. A reset frees a place at once, so without a
-/// bound a peer could start calls faster than they are served (CVE-2023-44487).
+/// The limit on how far stream resets may outnumber finished calls. A reset frees a place at once,
+/// so without a bound a peer could start calls faster than they are served (CVE-2023-44487).
 const RESETS_MAX: u32 = 1024;
 /// The answer to this ping shows that the peer knows of the shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
@@ -306,7 +306,8 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
         Ok(())
     }
 
-    /// The index of a stream's call; `None` if it has ended, which the peer may not know yet.
+    /// Returns the index of a stream's call, or `None` if the call has ended, which the peer may
+    /// not know yet.
     fn find(&self, stream: u32) -> Result<Option<usize>, ProtocolError> {
         if !is_of_client(stream) || stream > self.last_stream {
             return Err(Code::Protocol.because("a frame is for a stream that was never opened"));

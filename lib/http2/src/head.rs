@@ -39,7 +39,7 @@ impl Head {
         }
     }
 
-    /// The request; `None` if it is malformed.
+    /// Builds the request from the received header fields. Returns `None` if it is malformed.
     pub fn finish(mut self) -> Option<Request<()>> {
         if self.is_malformed || self.uri.scheme.is_none() || self.uri.path_and_query.is_none() {
             return None;

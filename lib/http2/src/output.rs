@@ -65,7 +65,7 @@ impl Output {
         self.buffer.len() >= BYTES_MAX
     }
 
-    /// How much data the next frame of a stream with this window may have.
+    /// Returns how many bytes of data the next frame of a stream with this window may carry.
     pub fn room(&self, window: SendWindow) -> usize {
         usize::try_from(window.0.min(self.window.0)).unwrap_or(0).min(PAYLOAD_BYTES_MAX)
     }
@@ -83,7 +83,7 @@ impl Output {
         self.frame(kind::DATA, flag::END_STREAM, stream, &[]);
     }
 
-    /// The head of a response or, without a status, its trailers.
+    /// Queues the headers of a response or, without a status, its trailers.
     pub fn headers(
         &mut self,
         stream: u32,

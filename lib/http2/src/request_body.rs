@@ -38,7 +38,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// The part of the window to give back now.
+    /// Returns how much of the flow control window to give back, once enough has been read.
     fn credit(&self) -> Option<u32> {
         Some(self.used - self.unread.len() as u32).filter(|read| *read >= WINDOW_STEP)
     }
@@ -51,7 +51,7 @@ pub fn channel(on_credit: Waker) -> (BodySender, Body) {
     (BodySender(queue.clone()), Body::new(RequestBody { queue, on_credit }))
 }
 
-/// If it is dropped before the end, the body fails.
+/// The sending half of a request body. If it is dropped before the end, the body fails.
 pub struct BodySender(Arc<Mutex<Queue>>);
 
 impl BodySender {
@@ -71,7 +71,7 @@ impl BodySender {
         self.0.lock().end = Some(end);
     }
 
-    /// The credit to grant to the peer, if it is large enough to send a frame for it.
+    /// Takes the credit to grant to the peer, if it is large enough to send a frame for it.
     pub fn take_credit(&self) -> Option<u32> {
         let mut queue = self.0.lock();
         queue.credit().inspect(|credit| queue.used -= credit)

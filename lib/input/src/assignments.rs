@@ -48,8 +48,8 @@ pub struct InvalidLine {
     pub cause: InvalidValue,
 }
 
-/// The variables in the text of a file: a line for each, `#` for comments. A name that has no value
-/// is left out.
+/// Parses the variables in the text of a file, one on each line. `#` starts a comment line. A name
+/// that has no value is left out.
 pub fn assignments(text: &str, lookup: Lookup) -> Result<Vec<String>, InvalidLine> {
     let mut found = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {

@@ -9,8 +9,8 @@ use crate::{TextError, decode};
 /// Maximum length of a key or token including comments before it.
 const KEY_BYTES_MAX: u64 = 4096;
 
-/// The first line that is neither empty nor a comment (`# …`), without surrounding white space and
-/// quotes.
+/// Returns the first line that is neither empty nor a comment (`# …`), without surrounding white
+/// space and quotes.
 pub fn key_line(text: &str) -> Option<&str> {
     let lines = text.lines().map(|line| line.trim_matches(is_blank));
     let line = lines.into_iter().find(|line| !line.is_empty() && !line.starts_with('#'))?;
@@ -35,13 +35,13 @@ pub const UNLOCK_KEY_PREFIX: &str = "SWMKEY-";
 /// The beginning of every join token.
 pub const JOIN_TOKEN_PREFIX: &str = "SWMTKN-";
 
-/// The first word that begins with `prefix`, as in the saved output of a command. Otherwise like
-/// [`key_line`].
+/// Finds the first word that begins with `prefix`, as in the saved output of a command. Falls back
+/// to [`key_line`].
 pub fn find_key<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     prefixed_word(text, prefix).or_else(|| key_line(text))
 }
 
-/// Like [`key_line`], but skips what is before the URL's scheme, as in `URL="https://…"`.
+/// Finds a URL like [`key_line`], but skips what is before its scheme, as in `URL="https://…"`.
 pub fn find_url(text: &str) -> Option<&str> {
     let line = key_line(text)?;
     let Some((start, _)) = line.split_once("://") else { return Some(line) };
@@ -60,8 +60,8 @@ fn prefixed_word<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     word.split(|c: char| c.is_whitespace() || "\"'`,".contains(c)).next()
 }
 
-/// Like [`read_key`], with the rules of [`find_key`]. It reads on only after a line of several
-/// words.
+/// Reads a key like [`read_key`], with the rules of [`find_key`]. It continues to read only after a
+/// line of several words.
 pub fn read_prefixed_key(
     source: impl BufRead,
     prefix: &str,

@@ -51,7 +51,7 @@ pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     Ok(Zeroizing::new(decode_keeping_crlf(bytes)?.replace("\r\n", "\n")))
 }
 
-/// Like [`decode`], but leaves `\r\n` unchanged.
+/// Decodes text like [`decode`], but leaves `\r\n` unchanged.
 pub fn decode_keeping_crlf(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     let bytes = to_utf8(bytes)?;
     let text = std::str::from_utf8(&bytes)
@@ -90,7 +90,7 @@ pub fn trimmed(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().to_owned())
 }
 
-/// The number of the line with the byte at `position`.
+/// Returns the number of the line that contains the byte at `position`, counted from 1.
 fn line_at(text: &[u8], position: usize) -> usize {
     1 + text[..position].iter().filter(|byte| **byte == b'\n').count()
 }

@@ -54,7 +54,7 @@ pub fn validate(access: &ResticAccess) -> Checked {
     Ok(())
 }
 
-/// The URL with `***` in place of its password.
+/// Returns the URL with `***` in place of its password.
 pub fn shown_url(url: &str) -> String {
     let mut shown = url.to_owned();
     if let Some(password) = password_in(url) {

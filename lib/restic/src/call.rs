@@ -14,11 +14,12 @@ use crate::{
     process::{Lines, Process},
 };
 
-/// For commands that need a few requests. Newer versions would retry each for 15 minutes.
+/// The timeout of commands that need only a few requests. Newer versions of restic would retry each
+/// request for 15 minutes.
 pub const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
-/// For commands that read all snapshots or the index.
+/// The timeout of commands that read all snapshots or the index.
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
-/// For commands whose time grows with the data. Their callers have a limit.
+/// The timeout of commands whose duration grows with the data. Their callers set a limit.
 pub const NO_TIMEOUT: Duration = Duration::MAX;
 /// Enough for a list of 100,000 snapshots.
 const OUTPUT_BYTES_MAX: usize = 128 << 20;
@@ -122,7 +123,8 @@ where
     result
 }
 
-/// The next output, within the call's time. A removed lock gives the call more time.
+/// Reads the next output within the call's time limit. The limit is extended if restic is waiting
+/// for a lock that was removed.
 async fn read(process: &mut Process, began: Instant, limit: Duration) -> Done<Option<Bytes>> {
     let left = |limit: Duration| limit.saturating_sub(began.elapsed());
     match timeout(left(limit), process.read()).await {
@@ -170,7 +172,8 @@ pub fn unexpected(what: impl std::fmt::Display) -> ResticError {
     ResticError::Failed(format!("unexpected output of restic: {what}"))
 }
 
-/// The ID of a snapshot as an argument. Other text could be an option, or select other snapshots.
+/// Checks that `id` is a snapshot ID before it is used as an argument. Other text could be an
+/// option, or select other snapshots.
 pub fn checked_id(id: &str) -> Done<&str> {
     if (8..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         Ok(id)

@@ -35,17 +35,17 @@ const ENCODED: &AsciiSet =
 /// The backups that replace each other: the kind, the volume and the slot.
 pub type Series<'b> = (Kind, &'b str, u64);
 
-/// The series of a backup.
+/// Returns the series that a backup belongs to: its kind, volume and slot.
 pub fn series(backup: &Backup) -> Series<'_> {
     (backup.kind(), &backup.volume, backup.slot)
 }
 
-/// The host of a swarm's snapshots.
+/// Returns the host name under which a swarm's snapshots are saved.
 pub fn host(swarm: &str) -> String {
     format!("{HOST_PREFIX}{swarm}")
 }
 
-/// The tags of the snapshot with the data.
+/// Builds the tags of the snapshot that holds a backup's data.
 pub fn tags(backup: &Backup, attempt: u64) -> Vec<String> {
     let mut tags = vec![
         TAG.to_owned(),
@@ -60,7 +60,8 @@ pub fn tags(backup: &Backup, attempt: u64) -> Vec<String> {
     tags
 }
 
-/// The tags of the receipt. It has no tag `volume`, so that `restic restore latest` ignores it.
+/// Builds the tags of a backup's receipt. There is no `volume` tag, so that `restic restore latest`
+/// ignores it.
 pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
     let mut tags = vec![
         TAG.to_owned(),
@@ -82,12 +83,13 @@ pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
     tags
 }
 
-/// The file in the snapshot of a receipt. restic's own retention groups by that name.
+/// Returns the name of the file in a receipt's snapshot. restic's own retention groups by that
+/// name.
 pub fn receipt_file(backup: &Backup) -> String {
     format!("receipt-{}", plain(&backup.volume))
 }
 
-/// The further tag of a receipt, if the service that has made the backup is in a stack.
+/// Returns the additional tag of a receipt whose service is in a stack.
 pub fn stack_tag(stack: &str) -> Option<String> {
     (!stack.is_empty()).then(|| tag("stack", stack))
 }
@@ -183,7 +185,8 @@ impl Catalog {
         }
     }
 
-    /// The backups that a swarm has made under its present name, and then under its earlier ones.
+    /// Returns the backups that a swarm has made under its present name, and then under its earlier
+    /// ones.
     pub fn of_lineage<'c>(&'c self, swarms: &'c [String]) -> impl Iterator<Item = &'c Backup> {
         let own = || self.backups.iter().filter(|backup| !backup.is_foreign);
         swarms.iter().flat_map(move |swarm| own().filter(move |backup| backup.swarm == *swarm))
@@ -194,31 +197,32 @@ impl Catalog {
         self.backups.iter().filter(|other| other.is_of_same_run(backup))
     }
 
-    /// The host names of the machines on which the swarm of this backup has last saved its data.
+    /// Returns the host names of the machines on which the swarm of this backup last saved its
+    /// data.
     pub fn machines(&self, backup: &Backup) -> BTreeSet<&str> {
         let mut seen = BTreeSet::new();
         let newest = self.of_line(backup).filter(|other| seen.insert(series(other)));
         newest.map(|other| other.hostname.as_str()).filter(|name| !name.is_empty()).collect()
     }
 
-    /// The backups of the same swarm, without those of its copies.
+    /// Returns the backups of the same swarm as `backup`, without those of the swarm's copies.
     fn of_line<'c>(&'c self, backup: &Backup) -> impl Iterator<Item = &'c Backup> {
         self.backups.iter().filter(|other| is_of_same_line(backup, other))
     }
 
-    /// The only backup whose ID begins like this.
+    /// Finds the backup whose ID begins with `id`. Returns `None` if none or several match.
     pub fn find(&self, id: &str) -> Option<&Backup> {
         let id = id.to_ascii_lowercase();
         let mut found = self.backups.iter().filter(|backup| matches_prefix(&backup.id, &id));
         found.next().filter(|_| found.next().is_none())
     }
 
-    /// The ID of the receipt of a backup.
+    /// Returns the ID of a backup's receipt.
     pub fn receipt(&self, backup: &Backup) -> Option<&str> {
         self.receipts.get(&backup.id).map(String::as_str)
     }
 
-    /// The stack whose service has made a backup; empty for none.
+    /// Returns the stack whose service made a backup, or an empty string if there is none.
     pub fn stack(&self, backup: &Backup) -> &str {
         self.stacks.get(&backup.id).map_or("", String::as_str)
     }
@@ -228,9 +232,9 @@ impl Catalog {
         self.stack(backup) == plain(stack)
     }
 
-    /// The newest state of each swarm, and of each copy of one, that no restore has succeeded. If
-    /// there are several, only the operator knows which one is meant: a restore may have been a
-    /// test.
+    /// Returns the newest state backup of each swarm, and of each copy of one, unless a restored
+    /// swarm has taken its place. If there are several, only the operator knows which one is meant:
+    /// a restore may have been a test.
     pub fn newest_states(&self) -> Vec<&Backup> {
         let mut newest: Vec<&Backup> = Vec::new();
         for state in self.backups.iter().filter(|backup| backup.kind() == Kind::Swarm) {
@@ -258,13 +262,14 @@ pub fn is_of_same_cluster(one: &Backup, other: &Backup) -> bool {
     split(&one.swarm).0 == split(&other.swarm).0
 }
 
-/// The name that a swarm gets when it is restored at this time.
+/// Returns the name that a swarm gets when it is restored at this time.
 pub fn restored_name(swarm: &str, now: i64) -> String {
     let (cluster, before) = split(swarm);
     format!("{cluster}-{}", now.max(before.saturating_add(1)))
 }
 
-/// The ID of the cluster, and the time of the restore or 0.
+/// Splits a swarm's name into the cluster ID and the time of the restore, which is 0 if there was
+/// none.
 fn split(swarm: &str) -> (&str, i64) {
     let restored = swarm.rsplit_once('-').and_then(|(id, at)| Some((id, at.parse().ok()?)));
     restored.unwrap_or((swarm, 0))

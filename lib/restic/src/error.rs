@@ -6,7 +6,7 @@ pub enum ResticError {
     /// The program is not in `PATH`.
     #[error("restic is not installed; install it, for example with 'apt install restic'")]
     NotInstalled,
-    /// With its version.
+    /// The installed restic is too old. Holds its version.
     #[error("restic {0} is too old; install 0.14 or newer")]
     TooOld(String),
     /// The storage answers, and has no repository at the URL.

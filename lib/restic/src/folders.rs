@@ -64,12 +64,12 @@ impl Restic {
         }
     }
 
-    /// The size of the snapshot's data in the repository. No restore takes less space.
+    /// Returns the size of the snapshot's data in the repository. No restore takes less space.
     pub async fn stored_size(&self, snapshot_id: &str) -> Done<u64> {
         self.size(snapshot_id, "--mode=raw-data").await
     }
 
-    /// The sum of the sizes of the snapshot's files. Only sparse files take less space.
+    /// Returns the total size of the snapshot's files. Only sparse files take less space.
     pub async fn full_size(&self, snapshot_id: &str) -> Done<u64> {
         self.size(snapshot_id, "--mode=restore-size").await
     }

@@ -26,7 +26,7 @@ fn reaches(history: &[BackupStamp], other: &[BackupStamp]) -> bool {
     })
 }
 
-/// The value of a tag, such as `1f-57.c0-2`.
+/// Formats a history as the value of a tag, such as `1f-57.c0-2`.
 pub(crate) fn text(history: &[BackupStamp]) -> String {
     let stamps = history.iter().map(|stamp| format!("{:x}-{}", stamp.writer, stamp.count));
     Vec::from_iter(stamps).join(".")

@@ -26,9 +26,9 @@ pub struct Prepared {
     pub id: String,
     /// Whether it was initialized just now.
     pub is_new: bool,
-    /// With the operator's password, and the ID of its key.
+    /// Access with the operator's password, and the ID of its key.
     pub access: ResticAccess,
-    /// With a password that does not reveal the operator's.
+    /// Access for nodes, with a password that does not reveal the operator's.
     pub node_access: ResticAccess,
 }
 

@@ -48,7 +48,7 @@ struct Removal {
 }
 
 impl Restic {
-    /// The host name of restic's processes.
+    /// Returns the host name under which restic's processes run.
     pub(crate) fn host_name(&self) -> HostName {
         match host_name::boot() {
             Some(boot) => HostName::Own(format!("{}{}", self.lock_prefix(), short_hash(boot))),

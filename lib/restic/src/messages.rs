@@ -85,7 +85,7 @@ pub struct Messages {
     has_kept_labels: bool,
     /// The first thing that restic has left out, after which it continued.
     skipped: Option<String>,
-    /// Its reason for exiting.
+    /// The reason that restic gave for exiting.
     fatal: Option<String>,
     last_retry: Option<String>,
     open_attempts: u32,
@@ -129,7 +129,7 @@ impl Messages {
         Ok(())
     }
 
-    /// The result of a restic that has exited.
+    /// Derives the result of a finished restic process from its exit status and its messages.
     pub fn result(&self, status: ExitStatus) -> Done {
         let is_incomplete = status.code() == Some(INCOMPLETE);
         let fatal = self.fatal.as_deref().unwrap_or_default();
@@ -270,7 +270,8 @@ impl Messages {
         ResticError::Failed(format!("{}; {advice}", self.failed(line)))
     }
 
-    /// The line without secrets, and without the words that most lines begin with.
+    /// Extracts the cause from an error line: removes secrets, and the prefixes that most lines
+    /// begin with.
     fn cause(&self, line: &str) -> String {
         let retried = line.split_once(RETRY).and_then(|(_, delay)| delay.split_once(": "));
         let mut cause = retried.map_or(line, |(_, cause)| cause);

@@ -73,8 +73,8 @@ impl Process {
         })
     }
 
-    /// The next part of the standard output. `None` means that restic has ended with success.
-    /// Safe to cancel.
+    /// Reads the next part of the standard output. `None` means that restic has exited
+    /// successfully. Safe to cancel.
     pub async fn read(&mut self) -> Done<Option<Bytes>> {
         let Some(running) = &mut self.running else { return Ok(None) };
         while let Some(output) = running.output.try_next().await.map_err(broken)? {
@@ -97,7 +97,7 @@ impl Process {
         self.messages.awaits_removed_lock()
     }
 
-    /// The error for a restic that has taken longer than this.
+    /// Returns the error for a restic process that has taken longer than `limit`.
     pub fn timed_out(&self, limit: Duration) -> ResticError {
         self.messages.timed_out(limit)
     }

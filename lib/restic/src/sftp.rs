@@ -44,7 +44,7 @@ impl<'u> Server<'u> {
         (is_valid && !has_password && !path.is_empty()).then_some(Server { user, host, port })
     }
 
-    /// The value of restic's option `sftp.command`. The paths must be [plain](is_plain).
+    /// Builds the value of restic's option `sftp.command`. The paths must be [plain](is_plain).
     pub fn command(&self, key: Option<&str>, known_hosts: Option<&str>) -> String {
         let options = [
             key.map(|path| format!(" -o IdentitiesOnly=yes -i {path}")),

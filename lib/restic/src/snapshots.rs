@@ -43,7 +43,7 @@ struct Summary {
 }
 
 impl Restic {
-    /// The snapshots that Skep has saved, without those that are damaged. Takes no lock.
+    /// Lists the snapshots that Skep has saved, without the damaged ones. Takes no lock.
     pub async fn snapshots(&self) -> Done<Vec<Snapshot>> {
         let call = Call::new(&["snapshots", "--json", "--no-lock", "--tag", TAG], LONG_TIMEOUT);
         Ok(parse::<Option<Vec<Snapshot>>>(&self.run(&call).await?)?.unwrap_or_default())
@@ -63,8 +63,8 @@ impl Restic {
         Ok(self.back_up(call, host, tags, progress).await?.snapshot_id)
     }
 
-    /// The content of a file at the top of a snapshot. It is complete only if the stream ends
-    /// without an error. Takes no lock.
+    /// Streams the content of a file at the top of a snapshot. It is complete only if the stream
+    /// ends without an error. Takes no lock.
     pub fn read(&self, snapshot_id: &str, file_name: &str) -> BoxStream<'static, Done<Bytes>> {
         let (restic, id, path) = (self.clone(), snapshot_id.to_owned(), format!("/{file_name}"));
         let start = async move {

@@ -50,7 +50,7 @@ struct OpenBlock<'t> {
     variables: usize,
     /// The nodes before it, in the enclosing block.
     preceding: Vec<Node<'t>>,
-    /// Empty for `define` and `block`.
+    /// The block's branches so far. Empty for `define` and `block`.
     branches: Vec<Branch<'t>>,
     /// Whether the plain `else` was seen.
     has_else: bool,
@@ -115,7 +115,7 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
         }
     }
 
-    /// The rest of an action that starts with a keyword.
+    /// Parses the rest of an action that starts with a keyword.
     fn control(&mut self, word: &'t str) -> Result<(), ErrorKind> {
         match word {
             "else" => return self.otherwise(),

@@ -66,7 +66,7 @@ pub struct Pipeline<'t> {
     pub at: usize,
     /// The variables that it sets, with their `$`.
     pub variables: Vec<&'t str>,
-    /// They are set with `=`, not declared with `:=`.
+    /// Whether the variables are assigned with `=`, rather than declared with `:=`.
     pub is_assignment: bool,
     /// At least one command, each of at least one operand.
     pub commands: Vec<Vec<Operand<'t>>>,

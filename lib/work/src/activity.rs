@@ -18,7 +18,8 @@ macro_rules! activities {
         impl Activity {
             const ALL: &[Activity] = &[$(Activity::$name),*];
 
-            /// The ID of its finding, and its label in metrics. A released ID never changes.
+            /// Returns the ID of the activity's finding, which is also its label in metrics. A
+            /// released ID never changes.
             pub const fn id(self) -> &'static str {
                 match self {
                     $(Activity::$name => $id,)*
@@ -85,12 +86,12 @@ impl Activity {
         Activity::ALL.iter().copied().find(|activity| activity.id() == id)
     }
 
-    /// The advice for an ID that another manager has reported.
+    /// Returns the advice for an activity ID that another manager has reported.
     pub fn advice_for(id: &str) -> &'static str {
         Activity::from_id(id).map_or(CHECK_LOG, Activity::advice)
     }
 
-    /// How long [`Attempts`](crate::Attempts) ignores failures after the last success.
+    /// Returns how long [`Attempts`](crate::Attempts) ignores failures after the last success.
     pub(crate) fn grace_period(self) -> Duration {
         match self {
             // Nodes need up to 8 s to connect to a new leader.

@@ -57,7 +57,8 @@ impl Backoff {
         self.failures
     }
 
-    /// The delay with jitter. `random` is uniform in 0..1, and 1 gives the full delay.
+    /// Returns the current delay with jitter. `random` is uniform in 0..1, and 1 gives the full
+    /// delay.
     pub fn delay(&self, random: f64) -> Duration {
         let removed = (self.policy.jitter * (1.0 - random)).clamp(0.0, 1.0);
         self.delay.mul_f64(1.0 - removed)

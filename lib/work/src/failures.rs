@@ -58,7 +58,7 @@ pub fn record_in_thread() {
     OF_THREAD.set(Some(Record::default()));
 }
 
-/// The activities that keep failing.
+/// Returns the activities that keep failing.
 pub fn current() -> Vec<Failing> {
     with_record(|record| record.current(Instant::now())).unwrap_or_default()
 }

@@ -2,7 +2,8 @@
 
 use std::{env, num::NonZeroU32, sync::LazyLock, time::Duration};
 
-/// Only for tests. docs/contributing/testing.md lists the timers that it divides.
+/// The environment variable with which tests shorten timers. docs/contributing/testing.md lists the
+/// timers that it divides.
 const VARIABLE: &str = "SKEP_TEST_TIMER_DIVISOR";
 
 static DIVISOR: LazyLock<NonZeroU32> = LazyLock::new(|| {
@@ -13,8 +14,8 @@ static DIVISOR: LazyLock<NonZeroU32> = LazyLock::new(|| {
     divisor
 });
 
-/// The time to wait for a timer of hours or days: `duration`, unless a test has shortened it. Do
-/// not use it for a timer that protects data, or that limits how long real work may take.
+/// Returns the time to wait for a timer of hours or days: `duration`, unless a test has shortened
+/// it. Do not use it for a timer that protects data, or that limits how long real work may take.
 pub fn scaled(duration: Duration) -> Duration {
     duration / DIVISOR.get()
 }

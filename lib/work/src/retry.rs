@@ -30,7 +30,7 @@ impl Retry {
         self.backoff.failures()
     }
 
-    /// The time of the next attempt.
+    /// Returns when the next attempt is due.
     pub fn due_at(&self) -> Instant {
         self.due_at
     }

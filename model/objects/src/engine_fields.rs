@@ -4,7 +4,8 @@ use skep_proto::swarmkit::{Annotations, Node, TaskSpec};
 
 use crate::{labels::MIN_ENGINE, node::engine_version, volumes::mounts};
 
-/// An older engine mounts the whole volume.
+/// The first major engine version that mounts a subpath of a volume. An older engine mounts the
+/// whole volume.
 pub const SUBPATH_ENGINE: u32 = 26;
 /// The first major engine version that applies a task's seccomp, AppArmor and `no-new-privileges`
 /// settings.

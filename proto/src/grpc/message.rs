@@ -94,7 +94,7 @@ impl WireCodec<Bytes> {
 }
 
 impl<M: Wire> WireCodec<M> {
-    /// For a stream of messages, whose type the receiver sees.
+    /// Creates the codec for a stream of messages, whose type the receiver sees.
     pub(super) fn typed() -> Self {
         WireCodec { decode }
     }

@@ -139,7 +139,7 @@ fn answer_with_stream(
     Box::pin(async move { Ok(grpc.server_streaming(handler, request).await) })
 }
 
-/// The answer to a method that the service does not have.
+/// Builds the response to a method that the service does not have.
 pub fn unimplemented() -> Answer {
     let mut response = http::Response::new(Body::default());
     let headers = response.headers_mut();

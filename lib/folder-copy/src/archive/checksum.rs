@@ -14,7 +14,7 @@ pub const COMMENT_KEY: &str = "comment";
 pub const ANNOUNCEMENT: &str = "skep-checksum follows";
 const PREFIX: &str = "skep-checksum xxh3-128 ";
 
-/// The comment that has this hash.
+/// Formats the archive comment that carries this hash.
 pub fn comment(hash: u128) -> String {
     format!("{PREFIX}{hash:032x}")
 }
@@ -64,7 +64,8 @@ pub enum Checksum {
 }
 
 impl Checksum {
-    /// The state after a global header with these records. `hash` covers all bytes before it.
+    /// Returns the checksum state after a global header with these records. `hash` covers all bytes
+    /// before the header.
     pub fn after_header(self, records: &[u8], hash: u128) -> io::Result<Checksum> {
         let pax = Pax::decode(records).unwrap_or_default();
         match pax.get(COMMENT_KEY).unwrap_or_default() {

@@ -40,7 +40,8 @@ impl CommonFolder {
         self.0.as_ref().is_some_and(Vec::is_empty)
     }
 
-    /// Why an archive with just these entries is ambiguous, and what to do.
+    /// Returns an error message with advice if all entries so far are in one folder, which makes
+    /// the archive ambiguous.
     pub fn ambiguity(&self) -> Option<String> {
         let folder = String::from_utf8_lossy(self.0.as_ref().filter(|path| !path.is_empty())?);
         Some(format!(
@@ -51,7 +52,7 @@ impl CommonFolder {
     }
 }
 
-/// The entry with paths that start in `folder`, or `None` if it is outside.
+/// Makes the entry's paths relative to `folder`. Returns `None` if the entry is outside of it.
 pub fn relative_to(folder: &[u8], entry: &Entry) -> io::Result<Option<Entry>> {
     let Some(path) = below(folder, &entry.path) else { return Ok(None) };
     if path.is_empty() && entry.kind() != FileType::Directory {
@@ -72,7 +73,7 @@ pub fn no_folder(folder: &[u8]) -> io::Error {
     invalid(&format!("the archive has no folder {}; list it with 'tar -tf'", folder.escape_ascii()))
 }
 
-/// The path without `./` and surplus slashes. The target refuses `..`.
+/// Removes `./` and surplus slashes from a path. `..` stays, and the target refuses it.
 pub fn normalized(path: &[u8]) -> Vec<u8> {
     Vec::from_iter(names(path)).join(&b'/')
 }

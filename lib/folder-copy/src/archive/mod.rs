@@ -21,10 +21,10 @@ pub use self::{
 const BLOCK_BYTES: usize = 512;
 /// The most parts with data that the map of a sparse file has.
 const EXTENTS_MAX: usize = 1 << 20;
-/// How to import an archive that looks damaged and is not.
+/// The advice for importing an archive that only looks damaged.
 const CREATE_AGAIN: &str = "unpack it, and create a new archive with 'tar -C FOLDER -cf FILE .'";
 
-/// The zeros that fill the last block of this many bytes.
+/// Returns the number of zeros that fill the last block after `length` bytes.
 fn padding(length: u64) -> usize {
     (length.wrapping_neg() % BLOCK_BYTES as u64) as usize
 }

@@ -30,7 +30,8 @@ pub fn pack(root: &Path, out: &mut dyn Write) -> io::Result<()> {
     pack_only(root, &|_| true, out)
 }
 
-/// Like [`pack`], with only the wanted paths. The folder of each must be wanted too.
+/// Writes an archive like [`pack`], but with only the wanted paths. The folder of each must be
+/// wanted too.
 pub fn pack_only(root: &Path, is_wanted: IsWanted, out: &mut dyn Write) -> io::Result<()> {
     let mut out = Hashed::new(out);
     write_comment(ANNOUNCEMENT, &mut out)?;
@@ -109,7 +110,7 @@ fn write_file(
     pad(size, out)
 }
 
-/// The parts with data. The last one ends with the file, and may be empty.
+/// Returns the ranges of a file that hold data. The last one ends with the file, and may be empty.
 fn extents(entry: &Entry, file: &File) -> io::Result<Vec<Range<u64>>> {
     let (mut extents, mut offset) = (Vec::new(), 0);
     while entry.is_sparse && extents.len() + 1 < EXTENTS_MAX {

@@ -49,7 +49,8 @@ impl Pax {
         self.0.insert(key.into(), value.into());
     }
 
-    /// The number with this key, or else that of the plain header.
+    /// Returns the number in the PAX record with this key, or else `plain`, the value from the
+    /// plain header.
     pub fn number_or(&self, key: &str, plain: io::Result<u64>) -> io::Result<u64> {
         self.get(key).map_or(plain, number)
     }
@@ -60,7 +61,7 @@ impl Pax {
         self.set("mtime", format!("{sign}{}.{:09}", time.abs() / NANOS, time.abs() % NANOS));
     }
 
-    /// The seconds and nanoseconds of the modification time.
+    /// Returns the modification time as seconds and nanoseconds.
     pub fn time(&self) -> Option<(i64, u32)> {
         let text = str::from_utf8(self.get("mtime")?).ok()?;
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -9,9 +9,9 @@ use crate::{entry::Entry, error::invalid, target::Target};
 
 const SETUID_AND_SETGID: u32 = 0o6000;
 
-/// Like [`unpack`](super::unpack()), but the folder gets nothing that grants privileges: a device
-/// is an error, and files lose their setuid and setgid bits and their capabilities. It also gets
-/// the empty `folders`, unless the archive has something at their paths.
+/// Unpacks an archive like [`unpack`](super::unpack()), but the folder gets nothing that grants
+/// privileges: a device is an error, and files lose their setuid and setgid bits and their
+/// capabilities. Also creates the empty `folders`, unless the archive has something at their paths.
 pub fn unpack_plain(
     input: &mut dyn Read,
     target: &mut Target,

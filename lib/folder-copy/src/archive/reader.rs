@@ -108,7 +108,7 @@ fn read_header(input: &mut dyn Read) -> io::Result<Option<Header>> {
     if stored == header.cksum().ok() { Ok(Some(header)) } else { Err(damaged()) }
 }
 
-/// The content of an entry that describes the next one.
+/// Reads the content of an entry that describes the next one.
 fn read_text(header: &Header, input: &mut dyn Read) -> io::Result<Vec<u8>> {
     let size = header.entry_size()?;
     if size > RECORD_BYTES_MAX as u64 {
@@ -200,7 +200,7 @@ fn entry(header: &Header, pax: &Pax) -> io::Result<Entry> {
     })
 }
 
-/// The map of a sparse file in its header, and in the blocks that extend it.
+/// Reads the map of a GNU sparse file from its header and from the blocks that extend it.
 fn read_gnu_map(header: &GnuHeader, input: &mut dyn Read) -> io::Result<Vec<Range<u64>>> {
     let mut map = Vec::new();
     let mut add = |parts: &[GnuSparseHeader]| {
@@ -218,7 +218,7 @@ fn read_gnu_map(header: &GnuHeader, input: &mut dyn Read) -> io::Result<Vec<Rang
     Ok(map)
 }
 
-/// The map at the start of a sparse file's content, with one number on each line.
+/// Reads the map at the start of a PAX sparse file's content, which has one number on each line.
 fn read_pax_map(input: &mut dyn Read) -> io::Result<Vec<Range<u64>>> {
     let mut text = Vec::new();
     let mut next = || loop {

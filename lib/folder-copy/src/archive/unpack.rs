@@ -30,7 +30,7 @@ pub(super) fn unpack_with(
     }
 }
 
-/// The error message that [`Layout::WithoutTopFolder`] would cause, if any. This writes nothing,
+/// Returns the error message that [`Layout::WithoutTopFolder`] would cause, if any. Writes nothing,
 /// and stops reading as soon as the answer is known.
 pub fn ambiguity(input: &mut dyn Read) -> io::Result<Option<String>> {
     let (mut reader, mut common) = (Reader::new(input), CommonFolder::default());

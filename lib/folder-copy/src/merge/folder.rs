@@ -159,7 +159,8 @@ impl Folder {
         Ok(fs::renameat(&parent, TEMPORARY_NAME, &parent, name)?)
     }
 
-    /// The folder and the name of a path.
+    /// Opens the parent folder of `path`, and returns it with the last component. Missing folders
+    /// are created if `creates` is set.
     fn parent<'p>(&self, path: &'p str, creates: bool) -> io::Result<(OwnedFd, &'p str)> {
         let mut names: Vec<_> = path.split('/').collect();
         if names.len() > DEPTH_MAX || names.iter().any(|name| ["", ".", ".."].contains(name)) {
@@ -180,8 +181,8 @@ impl Folder {
     }
 }
 
-/// The owner and the mode that a path gets. The program that uses the folder may have given its
-/// files to another user, and relies on that.
+/// Chooses the owner and the mode that a path gets. The program that uses the folder may have given
+/// its files to another user, and relies on that.
 fn access(change: &Change, present: &Present, of_parent: Access) -> Access {
     let mode = change.mode & PERMISSIONS;
     match present {

@@ -66,7 +66,7 @@ pub struct Change {
     /// The owner of a new entry that others may not read. Any other gets that of its folder.
     #[prost(uint32, tag = "6")]
     pub uid: u32,
-    /// Its group.
+    /// The ID of the entry's group.
     #[prost(uint32, tag = "7")]
     pub gid: u32,
     /// The digests that the path may have now. The last is that of the last complete merge.
@@ -255,7 +255,8 @@ fn make(change: &mut Change, folder: &Folder, store: &Store) -> io::Result<()> {
     folder.write(change, &present)
 }
 
-/// Where the store has the file that a path really had, when it was expected to have this digest.
+/// Returns the store key of the file that was actually found at `path` when this digest was
+/// expected.
 fn overwritten_key(path: &str, expected: &[u8]) -> Vec<u8> {
     digest(Kind::Link, &[b"overwritten\0", path.as_bytes(), b"\0", expected].concat())
 }

@@ -22,7 +22,7 @@ const PAGE_BYTES: u64 = 4096;
 pub struct Store<'p>(&'p Path);
 
 impl<'p> Store<'p> {
-    /// The folder is created with its first file.
+    /// Returns the store in `folder`. The folder is only created with the first file.
     pub fn new(folder: &'p Path) -> Store<'p> {
         Store(folder)
     }

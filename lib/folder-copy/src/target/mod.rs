@@ -36,7 +36,7 @@ const CHECK_BYTES: usize = 1 << 20;
 /// The least space that a file takes.
 const PAGE_BYTES: usize = 4096;
 
-/// The space that a copy may take on the disk of this folder.
+/// Returns how many bytes and files a copy may use on the disk of this folder.
 pub fn room(folder: &Path) -> io::Result<Size> {
     let disk = fs::statvfs(folder)?;
     let reserved = RESERVED_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 20);
@@ -83,7 +83,7 @@ impl Target {
         Target { make_room: Box::new(make_room), ..self }
     }
 
-    /// The path of the folder.
+    /// Returns the path of the target folder.
     pub fn path(&self) -> &Path {
         self.paths.root()
     }
@@ -222,7 +222,8 @@ impl Target {
     }
 }
 
-/// The owner comes first, because a new owner clears setuid bits and capabilities.
+/// Applies the entry's owner, attributes, mode and times. The owner comes first, because changing
+/// it clears setuid bits and capabilities.
 fn set_metadata(file: BorrowedFd<'_>, entry: &Entry) -> io::Result<()> {
     fs::fchown(file, Some(Uid::from_raw(entry.uid)), Some(Gid::from_raw(entry.gid)))?;
     Attributes::Open(file).replace(&entry.attributes)?;

@@ -47,7 +47,8 @@ impl Paths {
         &self.root_path
     }
 
-    /// The folder and the name of a path. Missing folders are created.
+    /// Opens the parent folder of `path`, and returns it with the last component. Missing folders
+    /// are created.
     pub fn parent<'p>(&mut self, path: &'p [u8]) -> io::Result<(BorrowedFd<'_>, &'p [u8])> {
         self.enter_parent(path, open_or_create)
     }
@@ -126,7 +127,7 @@ fn checked(path: &[u8]) -> io::Result<&[u8]> {
     Ok(path)
 }
 
-/// The folder and the name of a path.
+/// Splits a path into its parent folder and its last component.
 pub fn split(path: &[u8]) -> (&[u8], &[u8]) {
     match path.iter().rposition(|byte| *byte == b'/') {
         Some(slash) => (&path[..slash], &path[slash + 1..]),

@@ -21,7 +21,7 @@ use crate::{Activity, Failure, Policy};
 
 /// The work for one key, with what it remembers between passes.
 pub trait Worker: Send + 'static {
-    /// The name of its object in logs and findings.
+    /// Returns the name of the worker's object, for logs and findings.
     fn subject(&self) -> String;
 
     /// Does what is due. `Ok` ends the recorded failures, so a pass after a failure must repeat the
@@ -105,7 +105,8 @@ impl<K: Ord + Clone + Send + 'static, W: Worker> Workers<K, W> {
         }
     }
 
-    /// The keys that have a worker. A key stays until [`Workers::next_ended`] has returned it.
+    /// Returns the keys that have a worker. A key stays until [`Workers::next_ended`] has returned
+    /// it.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.signals.keys()
     }
@@ -130,7 +131,7 @@ impl<K: Ord + Clone + Send + 'static, W: Worker> Workers<K, W> {
         pending().await
     }
 
-    /// As [`Workers::next_ended`], but does not wait.
+    /// Returns an ended worker like [`Workers::next_ended`], but does not wait for one.
     pub fn try_next_ended(&mut self) -> Option<(K, W)> {
         loop {
             let joined = self.tasks.try_join_next()?;

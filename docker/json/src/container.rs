@@ -123,7 +123,7 @@ pub struct SecretReference<'a> {
 pub struct ConfigReference<'a> {
     #[serde(skip_serializing_if = "is_empty")]
     pub file: Option<FileTarget<'a>>,
-    /// For the engine itself, as a credential specification. Since 1.40.
+    /// Set if the config is for the engine itself, as a credential specification. Since 1.40.
     #[serde(skip_serializing_if = "is_empty")]
     pub runtime: Option<Empty>,
     #[serde(rename = "ConfigID")]

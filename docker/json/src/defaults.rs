@@ -11,7 +11,7 @@ const STOP_GRACE_PERIOD: Duration = Duration { seconds: 10, nanos: 0 };
 const RESTART_DELAY: Duration = Duration { seconds: 5, nanos: 0 };
 const UPDATE_MONITOR: Duration = Duration { seconds: 5, nanos: 0 };
 
-/// The spec with the defaults filled in.
+/// Fills in the defaults that the spec leaves out.
 pub fn with_defaults(mut spec: ServiceSpec) -> ServiceSpec {
     let mut task = Interned::into_message(spec.task.unwrap_or_default());
     if let Some(container) = task.container_mut() {

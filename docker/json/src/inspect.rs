@@ -62,7 +62,7 @@ fn fill(object: &mut Value, name: &str, default: Value) {
     }
 }
 
-/// The service, with the defaults of its spec.
+/// Converts a service to JSON, with the defaults of its spec filled in.
 pub fn service(service: &swarmkit::Service) -> Value {
     let spec = with_defaults(service.spec.clone().unwrap_or_default());
     let service = swarmkit::Service { spec: Some(spec), ..service.clone() };
@@ -79,7 +79,7 @@ pub fn service(service: &swarmkit::Service) -> Value {
     shown
 }
 
-/// The spec of a service, as it is stored.
+/// Converts the spec of a service to JSON, as it is stored.
 pub fn service_spec(spec: &swarmkit::ServiceSpec) -> Value {
     let mut shape = ServiceSpec::from(spec);
     // All networks of tasks show in one place, wherever the client put them.
@@ -139,7 +139,7 @@ fn add_to_task_spec(
     }
 }
 
-/// The task.
+/// Converts a task to JSON.
 pub fn task(task: &swarmkit::Task) -> Value {
     let mut shown = value(Task::from(task));
     if let Some(spec) = &task.spec {
@@ -160,7 +160,7 @@ pub fn task(task: &swarmkit::Task) -> Value {
     shown
 }
 
-/// The network of an attachment.
+/// Adds the name and the reserved addresses to the JSON of an attachment's network.
 fn add_to_network(shown: &mut Value, network: &swarmkit::Network) {
     let add_reserved = |options: &mut Value, ipam: &swarmkit::IpamOptions| {
         for (number, config) in ipam.configs.iter().enumerate() {
@@ -177,7 +177,7 @@ fn add_to_network(shown: &mut Value, network: &swarmkit::Network) {
     }
 }
 
-/// The node.
+/// Converts a node to JSON.
 pub fn node(node: &swarmkit::Node) -> Value {
     let mut shown = value(Node::from(node));
     let description = &mut shown["Description"];
@@ -187,7 +187,7 @@ pub fn node(node: &swarmkit::Node) -> Value {
     shown
 }
 
-/// The network, with the metadata that all other objects have.
+/// Converts a network to JSON, with the metadata that all other objects have.
 pub fn network(network: &swarmkit::Network) -> Value {
     let mut shown = value(Network::from(network));
     shown["ID"] = json!(network.id);
@@ -202,17 +202,17 @@ pub fn network(network: &swarmkit::Network) -> Value {
     shown
 }
 
-/// The secret, without its data.
+/// Converts a secret to JSON, without its data.
 pub fn secret(secret: &swarmkit::Secret) -> Value {
     value(Secret::from(secret))
 }
 
-/// The config.
+/// Converts a config to JSON.
 pub fn config(config: &swarmkit::Config) -> Value {
     value(Config::from(config))
 }
 
-/// The cluster without its tokens and keys, which have their own commands.
+/// Converts the cluster to JSON, without its tokens and keys, which have their own commands.
 pub fn cluster(cluster: &swarmkit::Cluster) -> Value {
     let mut shown = value(ClusterInfo::from(cluster));
     let digest = cluster.root_ca.as_ref().map(|root| &root.ca_cert_hash);

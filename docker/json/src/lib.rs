@@ -138,12 +138,13 @@ impl From<Driver<'_>> for swarmkit::Driver {
     }
 }
 
-/// The pairs of a message.
+/// Borrows a message's map of keys and values.
 fn pairs(pairs: &BTreeMap<String, String>) -> Pairs<'_> {
     Cow::Borrowed(pairs)
 }
 
-/// The name and the labels of an object, which Docker has beside the other fields of its spec.
+/// Returns the name and the labels of an object, which Docker has beside the other fields of its
+/// spec.
 fn annotated(annotations: Option<&swarmkit::Annotations>) -> (Text<'_>, Pairs<'_>) {
     annotations
         .map(|annotations| ((&annotations.name).into(), pairs(&annotations.labels)))

@@ -74,7 +74,7 @@ pub struct TmpfsOptions {
     pub options: Vec<Vec<String>>,
 }
 
-/// The protocol's enum names are Docker's words in upper case.
+/// Converts the name of a protocol enum value to Docker's word, which is the same in lower case.
 fn word(name: &'static str) -> Text<'static> {
     name.to_ascii_lowercase().into()
 }

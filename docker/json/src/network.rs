@@ -155,7 +155,7 @@ pub struct NetworkCreate<'a> {
     pub internal: bool,
     pub attachable: bool,
     pub ingress: bool,
-    /// Only for networks of one engine.
+    /// Whether the network only holds a configuration. This applies only to networks of one engine.
     pub config_only: bool,
     pub config_from: Option<ConfigReferenceOfNetwork<'a>>,
     pub options: Pairs<'a>,

@@ -6,8 +6,8 @@ use skep_proto::{
     swarmkit::Network,
 };
 
-/// The status of a network that was read with [`network_status::question`]; `None` if the manager
-/// did not report it.
+/// Returns the status of a network that was read with [`network_status::question`], or `None` if
+/// the manager did not report it.
 pub fn network_status_of(network: &Network) -> Option<Value> {
     let subnets = network_status::read_answer(network.extra.as_ref()).ok()??;
     let subnet = |status: SubnetStatus| {

@@ -104,7 +104,8 @@ impl<'a> From<&'a swarmkit::GenericResource> for GenericResource<'a> {
 }
 
 impl<'a> ResourceRequirements<'a> {
-    /// The limit of processes is stored with the container, and Docker has it among the limits.
+    /// Collects the resource requirements of a task. The process limit is stored with the
+    /// container, but Docker has it among the limits.
     pub(super) fn of(task: &'a swarmkit::TaskSpec) -> Option<ResourceRequirements<'a>> {
         let pids = task.container().map_or(0, |container| container.pids_limit);
         let stored = task.resources.as_ref();

@@ -305,9 +305,9 @@ impl TryFrom<UpdateConfig<'_>> for swarmkit::UpdateConfig {
 }
 
 impl ServiceSpec<'_> {
-    /// The message that takes the place of `stored`. A task template that the client sends back as
-    /// it was shown stays as it is stored, with what this API does not show of it: any difference
-    /// would replace the tasks of the service.
+    /// Converts this spec into the message that replaces `stored`. A task template that the client
+    /// sends back unchanged stays as it is stored, including what this API does not show of it: any
+    /// difference would replace the tasks of the service.
     pub fn replacing(
         mut self,
         stored: &swarmkit::ServiceSpec,

@@ -81,7 +81,8 @@ impl TaskShapes {
         TaskShapes { minor, specs: Written::default(), networks: Written::default() }
     }
 
-    /// The task, whose spec and networks are written if no task before had them.
+    /// Converts a task to its JSON form. Its spec and networks are serialized only if no earlier
+    /// task had them.
     pub fn shape<'a>(&mut self, task: &'a swarmkit::Task) -> Task<'a> {
         let spec = task.spec.as_ref().map(|spec| {
             self.specs.shared(spec, |spec| {

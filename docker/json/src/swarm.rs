@@ -272,8 +272,8 @@ impl TryFrom<SwarmSpec<'_>> for swarmkit::ClusterSpec {
 }
 
 impl SwarmSpec<'_> {
-    /// The spec that takes the place of `stored`. Labels stay where a client gives none, not even
-    /// an empty object.
+    /// Converts this spec into the one that replaces `stored`. The stored labels stay if the client
+    /// sends none, not even an empty object.
     pub fn replacing(
         self,
         stored: swarmkit::ClusterSpec,
@@ -369,7 +369,7 @@ fn given(nanoseconds: i64) -> Option<skep_proto::prost_types::Duration> {
 const CLIENTS_SUBNET_SIZE: u32 = 24;
 
 impl From<&InitRequest<'_>> for skep::InitRequest {
-    /// The rest of the spec is merged into that of the new swarm.
+    /// Converts the request. The rest of its spec is merged into that of the new swarm.
     fn from(request: &InitRequest) -> skep::InitRequest {
         let spec = &request.spec;
         skep::InitRequest {

@@ -100,7 +100,7 @@ impl<'a> From<&'a swarmkit::Task> for Task<'a> {
 }
 
 impl<'a> Task<'a> {
-    /// The task with the parts that it shares with others.
+    /// Converts a task, given the spec and the networks that it shares with other tasks.
     pub(super) fn new(
         task: &'a swarmkit::Task,
         spec: Shared<TaskSpec<'a>>,

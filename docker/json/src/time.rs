@@ -6,14 +6,14 @@ use serde::{Serialize, Serializer};
 use skep_proto::prost_types::Timestamp;
 use time::OffsetDateTime;
 
-/// How long ago `then` was, by this machine's clock.
+/// Formats how long ago `then` was, by this machine's clock.
 pub fn ago(then: &Timestamp) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let seconds = i64::try_from(now).unwrap_or(i64::MAX).saturating_sub(then.seconds);
     format!("{} ago", span(u64::try_from(seconds).unwrap_or_default()))
 }
 
-/// How long ago an object's time was; nothing when it has none.
+/// Formats how long ago `then` was, or returns an empty string if there is no time.
 pub fn ago_or_nothing(then: Option<&Timestamp>) -> String {
     then.map(ago).unwrap_or_default()
 }

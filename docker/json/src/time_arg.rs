@@ -76,7 +76,7 @@ fn unix(text: &str) -> Option<Timestamp> {
 }
 
 impl TimeArg {
-    /// The point in time, seen from `now`.
+    /// Resolves the argument to a point in time. Relative times count from `now`.
     pub fn timestamp(self, now: SystemTime) -> Timestamp {
         match self {
             TimeArg::At(at) => at,

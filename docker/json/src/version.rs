@@ -56,9 +56,9 @@ impl ServiceSpec<'_> {
         self.task_template.for_version(minor);
     }
 
-    /// Like [`replacing`](Self::replacing), for a client that was shown `stored` in version
-    /// `1.minor`. A task template that it left unchanged keeps all newer settings. A changed one
-    /// keeps the swap settings, as with a stock engine.
+    /// Converts the spec like [`replacing`](Self::replacing), for a client that was shown `stored`
+    /// in version `1.minor`. A task template that it left unchanged keeps all newer settings. A
+    /// changed one keeps the swap settings, as with a stock engine.
     pub fn replacing_for_version(
         self,
         stored: &swarmkit::ServiceSpec,

@@ -32,7 +32,7 @@ pub fn capitalized(word: &str) -> String {
     text + letters.as_str()
 }
 
-/// The name of a node's state.
+/// Returns Docker's name for the state of a node.
 pub fn node_state(node: &Node) -> &'static str {
     match node.status.as_ref().map(|s| s.state()).unwrap_or_default() {
         node_status::State::Unknown => "unknown",
@@ -42,12 +42,12 @@ pub fn node_state(node: &Node) -> &'static str {
     }
 }
 
-/// The availability of a node.
+/// Returns Docker's name for the availability of a node.
 pub fn availability(node: &Node) -> &'static str {
     availability_word(node.spec.as_ref().map(|s| s.availability()).unwrap_or_default())
 }
 
-/// The name of an availability.
+/// Returns Docker's name for an availability.
 pub fn availability_word(availability: Availability) -> &'static str {
     match availability {
         Availability::Active => "active",
@@ -56,7 +56,7 @@ pub fn availability_word(availability: Availability) -> &'static str {
     }
 }
 
-/// The name of a role.
+/// Returns Docker's name for a role.
 pub fn role(role: NodeRole) -> &'static str {
     match role {
         NodeRole::Worker => "worker",
@@ -74,7 +74,7 @@ pub fn reachability(node: &Node) -> &'static str {
     }
 }
 
-/// The name of a task's state.
+/// Returns Docker's name for a task's state.
 pub fn task_state(state: TaskState) -> &'static str {
     match state {
         TaskState::New => "new",
@@ -94,7 +94,7 @@ pub fn task_state(state: TaskState) -> &'static str {
     }
 }
 
-/// The name of an update's state.
+/// Returns Docker's name for an update's state.
 pub fn update_state(state: UpdateState) -> &'static str {
     match state {
         UpdateState::Unknown => "",
@@ -107,7 +107,7 @@ pub fn update_state(state: UpdateState) -> &'static str {
     }
 }
 
-/// The name of a restart condition.
+/// Returns Docker's name for a restart condition.
 pub fn restart_condition(condition: RestartCondition) -> &'static str {
     match condition {
         RestartCondition::None => "none",
@@ -116,7 +116,7 @@ pub fn restart_condition(condition: RestartCondition) -> &'static str {
     }
 }
 
-/// The name of an update's failure action.
+/// Returns Docker's name for an update's failure action.
 pub fn failure_action(action: FailureAction) -> &'static str {
     match action {
         FailureAction::Pause => "pause",
@@ -125,7 +125,7 @@ pub fn failure_action(action: FailureAction) -> &'static str {
     }
 }
 
-/// The name of an update order.
+/// Returns Docker's name for an update order.
 pub fn update_order(order: UpdateOrder) -> &'static str {
     match order {
         UpdateOrder::StopFirst => "stop-first",
@@ -133,7 +133,7 @@ pub fn update_order(order: UpdateOrder) -> &'static str {
     }
 }
 
-/// The name of a service's mode.
+/// Returns Docker's name for a service's mode.
 pub fn mode(mode: Option<&Mode>) -> &'static str {
     match mode {
         Some(Mode::Replicated(_)) | None => "replicated",
@@ -143,7 +143,7 @@ pub fn mode(mode: Option<&Mode>) -> &'static str {
     }
 }
 
-/// The name of an endpoint's resolution mode.
+/// Returns Docker's name for an endpoint's resolution mode.
 pub fn resolution_mode(mode: ResolutionMode) -> &'static str {
     match mode {
         ResolutionMode::Vip => "vip",
@@ -151,7 +151,7 @@ pub fn resolution_mode(mode: ResolutionMode) -> &'static str {
     }
 }
 
-/// The name of a port's protocol.
+/// Returns Docker's name for a port's protocol.
 pub fn protocol(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::Tcp => "tcp",
@@ -160,7 +160,7 @@ pub fn protocol(protocol: Protocol) -> &'static str {
     }
 }
 
-/// The name of a port's publish mode.
+/// Returns Docker's name for a port's publish mode.
 pub fn publish_mode(mode: PublishMode) -> &'static str {
     match mode {
         PublishMode::Ingress => "ingress",
@@ -168,7 +168,7 @@ pub fn publish_mode(mode: PublishMode) -> &'static str {
     }
 }
 
-/// The name of a mount type.
+/// Returns Docker's name for a mount type.
 pub fn mount_type(kind: mount::Type) -> &'static str {
     match kind {
         mount::Type::Bind => "bind",
@@ -179,7 +179,7 @@ pub fn mount_type(kind: mount::Type) -> &'static str {
     }
 }
 
-/// The name of a Windows container's isolation mode.
+/// Returns Docker's name for a Windows container's isolation mode.
 pub fn isolation(isolation: Isolation) -> &'static str {
     match isolation {
         Isolation::Default => "default",

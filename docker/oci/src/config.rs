@@ -7,11 +7,11 @@ use crate::digest;
 
 /// Engines refuse deeper images.
 const LAYERS_MAX: usize = 127;
-/// With these, the record of an image stays small.
+/// This limit and the next keep the record of an image small.
 const VOLUMES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 256;
 
-/// Why something is no image that a swarm can store.
+/// Why the input is not an image that a swarm can store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidImage(pub String);
@@ -58,7 +58,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The platform, without its variant.
+    /// Returns the image's platform, without its variant.
     pub fn platform(&self) -> swarmkit::Platform {
         swarmkit::Platform {
             os: self.platform.os().to_string(),

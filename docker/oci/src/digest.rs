@@ -6,18 +6,18 @@ use aws_lc_rs::digest::{Context, SHA256};
 
 const PREFIX: &str = "sha256:";
 
-/// The digits of a valid digest. They are safe as a file name.
+/// Returns the hex digits of a digest if it is valid. They are safe as a file name.
 pub fn digits(digest: &str) -> Option<&str> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     digest.strip_prefix(PREFIX).filter(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
 }
 
-/// The first 12 digits, as Docker shows them.
+/// Returns the first 12 digits of a digest, as Docker shows them.
 pub fn short(digest: &str) -> &str {
     digits(digest).map_or("invalid", |digits| &digits[..12])
 }
 
-/// The digest of this content.
+/// Computes the digest of this content.
 pub fn of(content: &[u8]) -> String {
     let mut hasher = Hasher::default();
     hasher.update(content);
@@ -40,7 +40,7 @@ impl Hasher {
         self.0.update(piece);
     }
 
-    /// The digest of all pieces.
+    /// Returns the digest of all the content that was added.
     pub fn finish(self) -> String {
         let mut digest = PREFIX.to_owned();
         for byte in self.0.finish().as_ref() {

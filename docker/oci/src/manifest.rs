@@ -22,7 +22,7 @@ pub struct Manifest {
     pub layers: Vec<String>,
 }
 
-/// The manifest for a configuration and its uncompressed layers.
+/// Serializes the manifest for a configuration and its uncompressed layers.
 pub fn write(config: &Blob, layers: &[Blob]) -> Result<Vec<u8>, InvalidImage> {
     let layers = layers.iter().map(|layer| descriptor(MediaType::ImageLayer, layer));
     let manifest = ImageManifestBuilder::default()
@@ -34,7 +34,7 @@ pub fn write(config: &Blob, layers: &[Blob]) -> Result<Vec<u8>, InvalidImage> {
     serde_json::to_vec(&manifest.map_err(invalid)?).map_err(invalid)
 }
 
-/// The index for the manifests of several platforms.
+/// Serializes the index for the manifests of several platforms.
 pub fn write_index(manifests: &[(Blob, Config)]) -> Result<Vec<u8>, InvalidImage> {
     let mut listed = Vec::new();
     for (manifest, config) in manifests {
@@ -50,14 +50,15 @@ pub fn write_index(manifests: &[(Blob, Config)]) -> Result<Vec<u8>, InvalidImage
     serde_json::to_vec(&index.map_err(invalid)?).map_err(invalid)
 }
 
-/// The media type of what [`write()`] or [`write_index`] has returned.
+/// Returns the media type of the output of [`write()`] or [`write_index`].
 pub fn media_type(text: &[u8]) -> String {
     let is_index = serde_json::from_slice::<ImageIndex>(text).is_ok();
     if is_index { MediaType::ImageIndex } else { MediaType::ImageManifest }.to_string()
 }
 
-/// The manifests of containers that this manifest or index is or lists. `find` returns the text
-/// for a digest. Those that it lacks are left out: an engine has only the platforms that it needs.
+/// Parses a manifest or an index into the manifests of container images. `find` returns the text
+/// for a digest. Manifests that it lacks are left out: an engine has only the platforms that it
+/// needs.
 pub fn read(
     text: &[u8],
     find: &dyn Fn(&str) -> Option<Vec<u8>>,

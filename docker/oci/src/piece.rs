@@ -27,7 +27,7 @@ pub fn compressed(content: Bytes) -> BlobPiece {
     }
 }
 
-/// The content of a piece.
+/// Returns the content of a piece, and decompresses it if necessary.
 pub fn content(piece: BlobPiece) -> Result<Bytes, DamagedPiece> {
     match piece.plain_bytes as usize {
         0 if piece.data.len() <= PIECE_BYTES => Ok(piece.data),

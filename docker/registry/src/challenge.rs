@@ -64,7 +64,7 @@ fn parameters(mut text: &str) -> Vec<(&str, String)> {
     found
 }
 
-/// The text up to the closing quote, and what follows it.
+/// Returns the unescaped text up to the closing quote, and what follows it.
 fn unquote(text: &str) -> (String, &str) {
     let mut value = String::new();
     let mut characters = text.char_indices();

@@ -65,7 +65,7 @@ impl Credentials {
             || host(&self.serveraddress) == host(image.registry())
     }
 
-    /// The registry that they are for, as the names of images have it.
+    /// Returns the registry that the credentials are for, as it is written in image names.
     pub(crate) fn registry(&self) -> String {
         match host(&self.serveraddress).as_str() {
             "" | "index.docker.io" => DOCKER_HUB.to_owned(),
@@ -136,7 +136,7 @@ pub fn token_request(
     }
 }
 
-/// The token in the answer of a token service.
+/// Extracts the token from the response of a token service, as a `Bearer` header value.
 pub fn token(body: &[u8]) -> Option<HeaderValue> {
     #[derive(Default, Deserialize)]
     #[serde(default)]

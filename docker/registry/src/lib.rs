@@ -122,7 +122,8 @@ impl Registry {
         self.look_up(self.timeout, credentials, |repository| repository.inspect(image)).await
     }
 
-    /// Like [`Registry::inspect`], for only the digest that the image's tag has now.
+    /// Looks up an image like [`Registry::inspect`], but returns only the digest that its tag has
+    /// now.
     pub async fn digest(
         &self,
         image: &ImageReference<'_>,
@@ -132,7 +133,7 @@ impl Registry {
         self.look_up(self.timeout * 3, credentials, |repository| repository.digest(image)).await
     }
 
-    /// Like [`Registry::digest`], without the mirrors, whose tags may be old.
+    /// Looks up a digest like [`Registry::digest`], but skips the mirrors, whose tags may be old.
     pub async fn own_digest(
         &self,
         image: &ImageReference<'_>,
@@ -154,7 +155,8 @@ impl Registry {
         endpoints.is_ok_and(|endpoints| !endpoints.mirrors.is_empty())
     }
 
-    /// Like [`Registry::inspect`], for what tells the image from another one of its tag.
+    /// Looks up an image like [`Registry::inspect`], and returns the details that distinguish it
+    /// from other images of its tag.
     pub async fn details(
         &self,
         image: &ImageReference<'_>,
@@ -164,7 +166,7 @@ impl Registry {
         self.look_up(self.timeout * 3, credentials, |repository| repository.details(image)).await
     }
 
-    /// Like [`Registry::inspect`], for the configuration of the image.
+    /// Looks up an image like [`Registry::inspect`], and returns its configuration.
     pub async fn config(
         &self,
         image: &ImageReference<'_>,

@@ -7,7 +7,7 @@ use reqwest::Url;
 /// The metadata service of EC2, which is not link-local.
 const EC2_METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
-/// Why a lookup for a user is refused.
+/// Formats the reason why a user may not look up a registry at a local address.
 pub fn refusal(registry: &str) -> String {
     format!(
         "a manager asks loopback and link-local addresses only for administrators, who can run \

@@ -99,12 +99,13 @@ impl Manifest {
         }
     }
 
-    /// The digest of the image's configuration; a list has none.
+    /// Returns the digest of the image's configuration. A manifest list has none.
     pub fn config(&self) -> Option<&str> {
         self.config.as_ref().map(|config| config.digest.as_str())
     }
 
-    /// The digest of one Linux image of a list. Attestations are entries without a platform.
+    /// Returns the digest of one Linux image in a manifest list, preferably for amd64. Attestations
+    /// are entries without a platform.
     pub fn linux_image(&self) -> Option<&str> {
         let rank = |part: &Part| {
             let platform = part.platform.as_ref()?;
@@ -114,7 +115,8 @@ impl Manifest {
         images.min_by_key(|(rank, _)| *rank).map(|(_, part)| part.digest.as_str())
     }
 
-    /// The images of a list, without its attestations; or else the one that `body` describes.
+    /// Returns the images of a manifest list without its attestations, or else the single image
+    /// that `body` describes.
     pub fn images(&self, body: &[u8]) -> Vec<PlatformImage> {
         if self.config.is_some() {
             let image = |digest| PlatformImage { platform: None, digest };
@@ -139,7 +141,7 @@ impl Manifest {
     }
 }
 
-/// The platform in an image's configuration.
+/// Reads the platform from an image's configuration.
 pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
     let platform: Option<Platform> = serde_json::from_slice(body).ok();
     platform
@@ -148,7 +150,7 @@ pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
         .collect()
 }
 
-/// The time of the build in an image's configuration, in Unix seconds.
+/// Reads the build time from an image's configuration, in Unix seconds.
 pub fn created_at(body: &[u8]) -> Option<i64> {
     #[derive(Deserialize)]
     struct Image {
@@ -200,7 +202,8 @@ impl ImageConfig {
     }
 }
 
-/// The digest of these bytes by the algorithm of another digest; `None` if it is not known.
+/// Hashes `bytes` with the algorithm of the digest `like`. Returns `None` if that algorithm is
+/// unknown.
 pub fn digest_of(like: &str, bytes: &[u8]) -> Option<String> {
     let name = like.split(':').next().unwrap_or_default();
     let algorithm = match name {
@@ -213,7 +216,7 @@ pub fn digest_of(like: &str, bytes: &[u8]) -> Option<String> {
     Some(format!("{name}:{hex}"))
 }
 
-/// The first error in a registry's answer.
+/// Formats the first error in a registry's response.
 pub fn error_text(body: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Answer {

@@ -26,7 +26,7 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
 pub struct Repository<'a> {
     client: &'a Client,
     registry: &'a Url,
-    /// Empty for a login.
+    /// The repository's path in the registry. Empty for a login.
     path: String,
     credentials: Option<&'a Credentials>,
     /// The answer to the registry's last challenge.

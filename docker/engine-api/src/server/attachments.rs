@@ -70,7 +70,7 @@ impl Attachments {
 }
 
 impl OpenOutput {
-    /// The client's socket has all of the output.
+    /// Signals that all of the output has been written to the client's socket.
     pub fn end(&self) {
         self.ended.cancel();
     }

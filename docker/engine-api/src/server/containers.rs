@@ -125,7 +125,8 @@ pub(super) async fn fallback(
     answer
 }
 
-/// The containers of tasks with this ID or name; none if the paired engine has one.
+/// Finds the task containers with this ID or name in the swarm. Returns none if the paired engine
+/// has such a container.
 async fn on_other_nodes(context: &Context, id: &str) -> Vec<TaskContainer> {
     if let Some(engine) = &context.engine
         && engine

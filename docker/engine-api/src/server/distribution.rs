@@ -26,7 +26,7 @@ pub fn routes() -> Router<Arc<Context>> {
     Router::new().route("/distribution/{*name}", get(inspect)).route("/auth", post(log_in))
 }
 
-/// The registry as this client may reach it.
+/// Restricts a registry lookup to the local addresses that this client may reach.
 async fn for_client(context: &Context, registry: Registry) -> Result<Registry, ApiError> {
     if !context.is_restricted {
         return Ok(registry);
@@ -83,7 +83,7 @@ fn reference(name: &str) -> Result<ImageReference<'_>, ApiError> {
         .ok_or_else(|| ApiError::bad_request(format!("invalid reference format: {name:?}")))
 }
 
-/// The name of an image with its digest, so that all nodes run the same.
+/// Pins an image name to its digest, so that all nodes run the same image.
 pub async fn with_digest(
     context: &Context,
     name: &str,

@@ -45,13 +45,13 @@ pub const CONTAINER_HEADERS: [&str; 2] = ["content-type", "x-docker-container-pa
 #[derive(Clone, Debug)]
 pub struct Engine {
     socket: PathBuf,
-    /// Its last answer to `/version`.
+    /// The engine's last response to `/version`.
     version: Arc<Mutex<Option<Map<String, Value>>>>,
     attachments: Attachments,
 }
 
 impl Engine {
-    /// The engine behind a socket. It may be down for a while.
+    /// Creates a client for the engine behind `socket`. The engine may be down for a while.
     pub fn new(socket: &Path) -> Engine {
         Engine {
             socket: socket.to_owned(),
@@ -60,7 +60,7 @@ impl Engine {
         }
     }
 
-    /// The socket of its API.
+    /// Returns the path of the engine's API socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }
@@ -118,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// The engine's answer to `/version`, or its last one while it is slow or down.
+    /// Returns the engine's response to `/version`, or its last one while it is slow or down.
     pub async fn version(&self) -> Option<Map<String, Value>> {
         let engine = self.clone();
         // The task also records an answer that comes after the timeout.
@@ -139,7 +139,8 @@ impl Engine {
         serde_json::from_slice(&answer).map_err(|error| self.failed(&error.to_string()))
     }
 
-    /// Like [`ask`](Self::ask), for answers without an object.
+    /// Sends a request like [`ask`](Self::ask), but returns the raw body. Use it for responses
+    /// without a JSON object.
     pub async fn call(&self, request: Request, limit: Duration) -> Result<Bytes, ApiError> {
         let answer = async {
             let reply = Reply::read(self.pass(request).await?, ANSWER_BYTES_MAX).await;
@@ -153,14 +154,14 @@ impl Engine {
         answer.map_err(|_| self.failed("the request timed out"))?
     }
 
-    /// The headers of the engine's answer to a ping.
+    /// Pings the engine, and returns the headers of its response.
     pub async fn ping(&self) -> Option<HeaderMap> {
         let response = timeout(RESPONSE_TIMEOUT, self.send(get("/_ping"))).await.ok()?.ok()?;
         Some(response.into_parts().0.headers)
     }
 
-    /// The version closest to `asked` that the engine accepts. It is not cached, because the engine
-    /// may be upgraded.
+    /// Returns the API version closest to `asked` that the engine accepts. It is not cached,
+    /// because the engine may be upgraded.
     async fn nearest_version(&self, asked: ApiVersion) -> Option<ApiVersion> {
         let (ping, _) = self.send(get(&format!("/v{asked}/_ping"))).await.ok()?.into_parts();
         match ApiVersion::in_headers(&ping.headers) {
@@ -185,7 +186,7 @@ impl Engine {
         }
     }
 
-    /// The error for an engine that cannot be reached.
+    /// Builds the error for an engine that cannot be reached.
     pub fn failed(&self, why: &str) -> ApiError {
         let text = format!(
             "Cannot connect to the Docker Engine of this machine at unix://{}: {why}. Is it running?",

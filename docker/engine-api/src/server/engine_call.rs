@@ -84,7 +84,8 @@ pub(super) fn is_audited(request: &Request) -> bool {
 }
 
 impl EngineCall {
-    /// The path, with the names that it lacks.
+    /// Describes the object of the call: its path, followed by the names that the path does not
+    /// show.
     pub fn object(&self) -> String {
         if self.details.is_empty() {
             self.path.clone()

@@ -28,7 +28,7 @@ impl ApiError {
         ApiError { status, message: message.into() }
     }
 
-    /// The HTTP status.
+    /// Returns the HTTP status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
@@ -43,12 +43,12 @@ impl ApiError {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
-    /// The object does not exist (404).
+    /// Creates the error for an object that does not exist (404).
     pub fn not_found(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// The daemon cannot serve the request in its current state.
+    /// Creates the error for a request that the daemon cannot serve in its current state (503).
     pub fn unavailable(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }

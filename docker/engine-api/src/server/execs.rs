@@ -43,7 +43,8 @@ pub struct OpenExec {
 }
 
 impl Execs {
-    /// The execs that earlier processes have left open in this folder count as broken.
+    /// Tracks open execs with marker files in `folder`. Those that earlier processes have left open
+    /// there count as broken.
     pub fn in_folder(folder: &Path) -> Execs {
         let execs = Execs { folder: Some(folder.into()), broken: Arc::default() };
         for marker in fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -97,12 +98,12 @@ impl Execs {
 }
 
 impl OpenExec {
-    /// The client has all of the output, or has left.
+    /// Marks the exec as finished, because the client has all of the output or has left.
     pub fn end(&self) {
         self.execs.remove_marker(&self.id);
     }
 
-    /// The output broke off. Call it before the client sees the end.
+    /// Records that the output broke off. Call it before the client sees the end.
     pub fn fail(&self, reason: &str) {
         self.execs.add_broken(self.id.clone(), reason);
     }

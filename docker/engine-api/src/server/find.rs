@@ -13,7 +13,8 @@ pub trait Named: Sized {
 
     /// Returns the object with this ID.
     async fn get(swarm: &mut Swarm, id: &str) -> Result<Option<Self>, Status>;
-    /// The objects with one of these names, or whose ids begin with one of these texts.
+    /// Lists the objects that have one of these names, or whose IDs begin with one of these
+    /// prefixes.
     async fn select(
         swarm: &mut Swarm,
         names: Vec<String>,
@@ -84,7 +85,7 @@ named!(Network, "network",
     get_network(GetNetworkRequest { network_id }) -> network,
     list_networks(ListNetworksRequest, list_networks_request) -> networks);
 
-/// The one object that `given` names.
+/// Finds the one object that `given` names: by its full ID, else its name, else a prefix of its ID.
 pub async fn find<T: Named>(swarm: &mut Swarm, given: &str) -> Result<T, ApiError> {
     // A stock leader would match every object with an empty prefix.
     if given.is_empty() {

@@ -78,7 +78,7 @@ impl Drop for Report<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admission {
     pub identity: Identity,
-    /// Only administrators reach the paired engine.
+    /// Whether the client is an administrator. Only administrators reach the paired engine.
     pub is_admin: bool,
 }
 

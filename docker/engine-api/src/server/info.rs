@@ -165,7 +165,7 @@ fn machine(status: &GetStatusResponse) -> Map<String, Value> {
     [machine, without_engine()].into_iter().flat_map(fields).collect()
 }
 
-/// Empty values for the engine's fields, because clients expect all of them.
+/// Returns placeholder values for the engine's fields, because clients expect all of them.
 fn without_engine() -> Value {
     json!({
         "Containers": 0,

@@ -123,8 +123,8 @@ fn logs(
     Ok(response)
 }
 
-/// The protocol counts from the end with negative numbers: -1 is no line, -2 is the last line, and
-/// 0 is all lines.
+/// Converts the `tail` parameter for the protocol, which counts from the end with negative numbers:
+/// -1 is no line, -2 is the last line, and 0 is all lines.
 fn tail(text: &str) -> i64 {
     match text.parse::<i64>() {
         Ok(count) if count >= 0 => -count - 1,
@@ -168,7 +168,8 @@ impl Format {
     }
 }
 
-/// The log driver's attributes, and where the line comes from.
+/// Formats the details of a log line: the log driver's attributes, and the node, service and task
+/// that it comes from.
 fn details(message: &LogMessage) -> String {
     let context = message.context.clone().unwrap_or_default();
     let own = message.attrs.iter().map(|a| (a.key.as_str(), a.value.as_str()));

@@ -84,7 +84,7 @@ struct Context {
 }
 
 impl Context {
-    /// The cluster's objects, if this node is a manager.
+    /// Returns a client for the cluster's objects. Fails unless this node is a manager.
     async fn swarm(&self) -> Result<Swarm, ApiError> {
         state::swarm(&self.backend).await
     }

@@ -21,7 +21,7 @@ pub enum Owner {
     SwarmWithLocalPlugin,
 }
 
-/// The owner of the requested network.
+/// Decides whether the requested network belongs to the swarm or to the engine.
 pub async fn owner(asked: &NetworkCreate<'_>, engine: Option<&Engine>) -> Result<Owner, ApiError> {
     if asked.config_only {
         return Ok(Owner::Engine);

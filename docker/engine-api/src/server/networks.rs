@@ -49,8 +49,8 @@ pub fn routes() -> Router<Arc<Context>> {
         .route("/networks/{id}", get(inspect).delete(remove))
 }
 
-/// The swarm, for lookups. Local work includes such lookups, so with an engine they do not wait for
-/// a quorum.
+/// Returns a client of the swarm for lookups. Local work includes such lookups, so with an engine
+/// they do not wait for a quorum.
 pub(super) async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
     let swarm = context.swarm().await?;
     Ok(match context.engine {
@@ -196,7 +196,7 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The network that the engine knows by this name or id.
+/// Asks the engine for its network with this name or ID.
 pub(super) async fn named(engine: &Engine, given: &str) -> Option<Value> {
     let path = utf8_percent_encode(given, NON_ALPHANUMERIC);
     engine.ask(engine::get(&format!("/networks/{path}"))).await.ok()

@@ -60,7 +60,7 @@ impl Parameters {
         }
     }
 
-    /// The version of the object that an update is based on.
+    /// Parses the `version` parameter: the version of the object that an update is based on.
     pub fn version(&self, of: &str) -> Result<u64, ApiError> {
         let text = self.get("version");
         text.parse().map_err(|_| {
@@ -75,7 +75,7 @@ impl Parameters {
         Filters::parse(self.get("filters"))
     }
 
-    /// The filters, if each of them is among `known`.
+    /// Parses the filters, and rejects any that is not in `known`.
     pub fn filters(&self, known: &[&str]) -> Result<Filters, ApiError> {
         let filters = self.any_filters()?;
         match filters.0.keys().find(|name| !known.contains(&name.as_str())) {
@@ -117,7 +117,7 @@ impl Filters {
         Ok(Filters(parsed.map(|(name, set)| (name, values(set))).collect()))
     }
 
-    /// The values for a name.
+    /// Returns the values of the filter with this name.
     pub fn values(&self, name: &str) -> Vec<String> {
         self.0.get(name).into_iter().flatten().cloned().collect()
     }
@@ -149,7 +149,7 @@ impl Filters {
         self.values(name).into_iter().filter(|word| !word.is_empty()).map(number).collect()
     }
 
-    /// The values for a name, each `KEY` or `KEY=VALUE`.
+    /// Parses the values of the filter with this name as labels, each `KEY` or `KEY=VALUE`.
     pub fn labels(&self, name: &str) -> BTreeMap<String, String> {
         let pair = |text: String| match text.split_once('=') {
             Some((key, value)) => (key.to_owned(), value.to_owned()),

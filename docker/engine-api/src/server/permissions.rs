@@ -72,7 +72,7 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("POST", "/swarm/unlock", Administer),
 ];
 
-/// The permission for a request whose path is canonical and has no version.
+/// Returns the permission that a request needs. Its path must be canonical and have no version.
 pub fn needed(method: &Method, path: &str) -> Permission {
     let route = ROUTES.iter().find(|(verb, pattern, _)| method == verb && matches(pattern, path));
     route.map_or(Administer, |(_, _, permission)| *permission)

@@ -59,7 +59,7 @@ struct Answers {
     store: Weak<dyn StoreVersion>,
     version: u64,
     created_at: Instant,
-    /// When the last read barrier began that has succeeded.
+    /// When the last successful read barrier began.
     barrier_at: Option<Instant>,
     bodies: HashMap<Key, Bytes>,
     bytes: usize,
@@ -85,7 +85,7 @@ impl Answers {
 }
 
 impl PollCache {
-    /// The cached answer, or else that of `handler`.
+    /// Returns the cached response, or else that of `handler`.
     pub async fn answer(
         &self,
         store: &Arc<dyn StoreVersion>,

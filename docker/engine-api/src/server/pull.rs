@@ -10,7 +10,7 @@ pub const REGISTRY_AUTH: &str = "x-registry-auth";
 /// The first version whose clients look up digests themselves.
 const DIGESTS_SINCE: ApiVersion = ApiVersion(30);
 
-/// The credentials that a client sends.
+/// Reads the registry credentials that a client sends in its headers.
 pub fn options(headers: &HeaderMap) -> Option<PullOptions> {
     let auth = headers.get(REGISTRY_AUTH)?.to_str().ok()?;
     (!auth.is_empty()).then(|| PullOptions { registry_auth: auth.to_owned() })

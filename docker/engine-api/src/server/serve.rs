@@ -12,7 +12,7 @@ pub async fn serve(server: Server, listener: impl Listener, shutdown: Cancellati
     serve_per_connection(|_| server.clone(), listener, shutdown).await;
 }
 
-/// Like [`serve`], with the server that `server` returns for each connection.
+/// Serves like [`serve`], but calls `server` to get the server for each connection.
 pub async fn serve_per_connection<L: Listener>(
     server: impl Fn(&L::Io) -> Server,
     listener: L,

@@ -143,7 +143,7 @@ fn shape(service: &swarmkit::Service, version: ApiVersion) -> Service<'_> {
     shape
 }
 
-/// How many tasks of each service run, by the service's id.
+/// Returns the task counts of each service, by the service's ID.
 async fn statuses(swarm: &mut Swarm, services: &[swarmkit::Service]) -> Result<Statuses, ApiError> {
     let ids = services.iter().map(|service| service.id.clone()).collect();
     let request = ListServiceStatusesRequest { services: ids };
@@ -212,15 +212,15 @@ async fn create(
     Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 
-/// The warnings of a response; `None` if there are none.
+/// Collects the warnings for a response. Returns `None` if there are none.
 fn warnings(of_image: Option<[String; 1]>, spec: &swarmkit::ServiceSpec) -> Option<Vec<String>> {
     let all: Vec<String> =
         of_image.into_iter().flatten().chain(skep_objects::warnings::of_spec(spec)).collect();
     (!all.is_empty()).then_some(all)
 }
 
-/// The warnings for a service that begins to write to a volume beside another one. A stock or older
-/// leader gives none.
+/// Asks the leader for warnings about a service that begins to write to a volume beside another
+/// service. A stock or older leader gives none.
 async fn second_writers(
     context: &Context,
     deploy: &StackDeploy,
@@ -264,7 +264,7 @@ async fn create_with_random_name(
     }
 }
 
-/// The spec that a client sent.
+/// Parses and checks the service spec that a client sent.
 fn read_spec(body: &[u8], version: ApiVersion) -> Result<ServiceSpec<'static>, ApiError> {
     let mut spec: ServiceSpec = json::read(body)?;
     spec_checks::check(&spec)?;

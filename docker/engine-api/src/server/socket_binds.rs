@@ -53,7 +53,7 @@ fn replace_sources(host: &mut Value, socket: &str) -> bool {
     is_changed
 }
 
-/// The engine ignores the case of field names.
+/// Finds a field of a JSON object, ignoring case as the engine does.
 fn field<'v>(object: &'v mut Value, name: &str) -> Option<&'v mut Value> {
     let mut fields = object.as_object_mut()?.iter_mut();
     fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)

@@ -20,7 +20,7 @@ use super::{Context, error::ApiError, parameters::Parameters};
 
 /// How long the command waits for its turn. It can show nothing meanwhile.
 const TURN_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long it waits for a new leader meanwhile.
+/// How long the command waits for a new leader while it waits for its turn.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most services of one command that are remembered.
 const SERVICES_MAX: usize = 1000;
@@ -115,8 +115,8 @@ impl StackDeploy {
     }
 }
 
-/// The command would give the file of a Compose project another meaning, and has no option to ask
-/// for that.
+/// Rejects `docker stack deploy` for a stack that is a Compose project. The command would give the
+/// project's file another meaning, and has no option to ask for that.
 async fn refuse_project(context: &Context, stack: &str) -> Result<(), ApiError> {
     let labels = [(labels::STACK.to_owned(), stack.to_owned())].into();
     let request = ListServicesRequest { filters: Some(Filters { labels, ..Default::default() }) };

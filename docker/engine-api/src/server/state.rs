@@ -24,8 +24,8 @@ pub fn is_manager(status: &GetStatusResponse) -> bool {
     status.state() == DaemonState::Active && status.role == "swarm-manager"
 }
 
-/// The cluster's objects, if this node is a manager; else the stock engine's text for the state
-/// that it is in.
+/// Returns a client for the cluster's objects if this node is a manager. Otherwise fails with the
+/// stock engine's message for the node's state.
 pub async fn swarm(backend: &Backend) -> Result<Swarm, ApiError> {
     if let Some(swarm) = backend.leading() {
         return Ok(swarm);

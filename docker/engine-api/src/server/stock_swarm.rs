@@ -58,7 +58,7 @@ async fn manages_same_swarm(context: &Context, engine: &Engine) -> bool {
     })
 }
 
-/// The engine, if it is to answer a request for this path.
+/// Returns the paired engine if it should answer a request for this path.
 async fn engine_for<'c>(context: &'c Context, path: &str) -> Option<&'c Engine> {
     let engine = context.engine.as_ref()?;
     let enters_swarm = matches!(path, "/swarm/init" | "/swarm/join");

@@ -128,7 +128,8 @@ async fn wait_until_ready(swarm: &mut Swarm, node_id: &str) {
     }
 }
 
-/// The daemon runs no tasks, so `active`, which clients send by default, means the engine alone.
+/// Converts the requested availability into the daemon's. The daemon runs no tasks, so `active`,
+/// which clients send by default, applies only to the engine.
 fn availability_of_daemon(asked: String) -> Result<String, ApiError> {
     match Availability::from_str_name(&asked.to_ascii_uppercase()) {
         Some(Availability::Active) => Ok(String::new()),

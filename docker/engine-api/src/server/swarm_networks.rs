@@ -124,12 +124,13 @@ fn check_options(asked: &NetworkCreate<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The error for a name that another network has.
+/// Builds the error for a name that another network already has.
 pub fn name_conflict(name: &str) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"))
 }
 
-/// How many addresses of a network are in use, if the managers report it.
+/// Asks how many addresses of a network are in use. Returns `None` if the managers do not report
+/// it.
 pub async fn status(swarm: &mut Swarm, id: &str) -> Option<Value> {
     let appdata = Some(network_status::question());
     let request = GetNetworkRequest { network_id: id.to_owned(), appdata, ..Default::default() };
@@ -163,7 +164,7 @@ pub async fn prune(swarm: &mut Swarm, filters: &Filters) -> Result<Vec<String>, 
     Ok(removed)
 }
 
-/// The time of the `until` filter.
+/// Parses the time in the `until` filter.
 fn created_until(filters: &Filters) -> Result<Option<Timestamp>, ApiError> {
     match filters.values("until").as_slice() {
         [] => Ok(None),

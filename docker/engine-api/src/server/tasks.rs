@@ -79,8 +79,8 @@ impl PageWriter<swarmkit::Task> for TaskShapes {
     }
 }
 
-/// The ID of the service that a filter names. Clients poll with full IDs. The leader finds those in
-/// its own store without a read barrier, which the list that follows has anyway.
+/// Resolves the service that a filter names to its ID. Clients poll with full IDs. The leader finds
+/// those in its own store without a read barrier, which the list that follows has anyway.
 async fn service_id(
     context: &Context,
     swarm: &mut Swarm,

@@ -25,7 +25,7 @@ impl ApiVersion {
         text.strip_prefix("1.")?.parse().ok().map(ApiVersion)
     }
 
-    /// The newest version of the engine that sent these headers.
+    /// Returns the newest API version of the engine that sent these headers.
     pub fn in_headers(headers: &HeaderMap) -> Option<ApiVersion> {
         ApiVersion::reported(headers.get("api-version")?.to_str().ok()?)
     }

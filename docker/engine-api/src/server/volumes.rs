@@ -47,7 +47,7 @@ pub fn routes() -> Router<Arc<Context>> {
         .route("/volumes/{id}", get(inspect).put(update).delete(remove))
 }
 
-/// The cluster volumes that this client sees on this node.
+/// Lists the cluster volumes that this client sees on this node.
 async fn all(context: &Context, version: ApiVersion) -> Result<Vec<Volume>, ApiError> {
     if version < SINCE || context.is_restricted {
         return Ok(Vec::new());
@@ -60,7 +60,8 @@ async fn all(context: &Context, version: ApiVersion) -> Result<Vec<Volume>, ApiE
     }
 }
 
-/// The beginning of an ID does not count: the short name of a local volume could be one.
+/// Finds a cluster volume by its name or full ID. A prefix of an ID does not count, because the
+/// short name of a local volume could be one.
 async fn find(
     context: &Context,
     version: ApiVersion,

@@ -45,7 +45,7 @@ impl Location<'_> {
     }
 }
 
-/// The name of a type as Go prints it. Most are in the package `swarm`; others say theirs.
+/// Returns the name of a type as Go prints it. A name without a package is in the package `swarm`.
 fn go_type(name: &str) -> String {
     if name.contains('.') { name.to_owned() } else { format!("swarm.{name}") }
 }
@@ -73,7 +73,7 @@ impl<'de> Value<'de, '_> {
         JsonError::Type { found, place: location, expected: expected.into() }
     }
 
-    /// The error for a value of the type_error type.
+    /// Builds the error for a JSON value that does not have the expected type.
     fn mismatch(&self, expected: impl Into<String>) -> JsonError {
         let kind = match self.json.as_bytes().first() {
             Some(b'"') => "string",

@@ -2,8 +2,8 @@
 
 use crate::{events::ObjectEvent, server::parameters::Filters};
 
-/// These select by a prefix of the ID or name. As in the stock engine, the type of the event does
-/// not matter.
+/// The filters that select by a prefix of the ID or name. As in the stock engine, the type of the
+/// event does not matter.
 const OBJECT_FILTERS: [&str; 9] =
     ["config", "container", "daemon", "network", "node", "plugin", "secret", "service", "volume"];
 

@@ -87,7 +87,7 @@ pub fn merge(sources: [Lines; 2], replay_until_nanos: Option<i64>, endless: bool
     .boxed()
 }
 
-/// The time of an event. Errors sort last.
+/// Returns the time of an event as a sort key. Errors sort last.
 fn time_nanos(line: &Line) -> i64 {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]

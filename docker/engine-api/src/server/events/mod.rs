@@ -68,7 +68,7 @@ pub async fn events(
     Ok(([(CONTENT_TYPE, content_type)], Body::from_stream(read_ahead(lines))).into_response())
 }
 
-/// The first stream format that the client accepts, or the default of its version.
+/// Chooses the first stream format that the client accepts, or else the default of its API version.
 fn content_type(headers: &HeaderMap, version: ApiVersion) -> &'static str {
     let formats = [JSON_LINES, "application/x-ndjson", JSON_SEQUENCE];
     let values = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());

@@ -48,7 +48,7 @@ impl SwarmEvents {
         Ok(SwarmEvents { backend, query, manager, stream })
     }
 
-    /// The next event; `None` after the query's `until`.
+    /// Waits for the next event. Returns `None` after the query's `until`.
     pub async fn next(&mut self) -> Result<Option<ObjectEvent>, EventError> {
         loop {
             let SwarmEvents { backend, query, manager, stream } = self;

@@ -142,8 +142,8 @@ impl ResourceAllocator for AttachmentService {
     }
 }
 
-/// The network with this id or name, if single containers may be attached to it. The texts are
-/// SwarmKit's.
+/// Finds the network with this ID or name, and checks that single containers may be attached to it.
+/// The error messages are SwarmKit's.
 fn attachable<'a>(tables: &'a Tables, target: &str) -> Result<&'a Arc<Network>, Status> {
     let by_name = || tables.find_one::<Network>(By::Name(target.to_owned()));
     let network = tables.get_text::<Network>(target).or_else(by_name);
@@ -200,7 +200,7 @@ fn attachment(
     }
 }
 
-/// The text, escaped if it is not printable.
+/// Returns the text for a message, quoted and escaped if it is not printable.
 fn name(text: &str) -> String {
     if text.bytes().all(|b| b.is_ascii_graphic()) { text.to_owned() } else { shown(text) }
 }

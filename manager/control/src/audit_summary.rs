@@ -28,7 +28,7 @@ pub fn response<T>(message: T, start: &str, changes: Vec<String>) -> Response<T>
     response
 }
 
-/// The summary in the headers of a response, if they have one.
+/// Reads the audit summary from the headers of a response, if they have one.
 pub fn of(headers: &HeaderMap) -> Option<String> {
     let metadata =
         headers.contains_key(HEADER).then(|| MetadataMap::from_headers(headers.clone()))?;

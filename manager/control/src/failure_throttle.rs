@@ -8,7 +8,7 @@ use skep_listener::throttle::Throttle;
 const FAILURES_BURST: u32 = 20;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The throttle for wrong credentials of any kind.
+/// Creates the throttle for wrong credentials of any kind.
 pub fn failure_throttle() -> Throttle {
     Throttle::new(FAILURES_BURST, FAILURE_INTERVAL)
 }

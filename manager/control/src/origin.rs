@@ -27,7 +27,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The origin of a request; `None` if it did not pass a gateway.
+    /// Returns the origin of a request, or `None` if it did not pass a gateway.
     pub fn of<T>(request: &tonic::Request<T>) -> Option<Origin> {
         let caller = request.extensions().get::<Caller>()?.clone();
         let forwarded = || {
@@ -59,7 +59,7 @@ impl Default for Author {
 }
 
 impl Author {
-    /// The calls of managers themselves are root's.
+    /// Returns the author of a request. Calls that managers make themselves count as root's.
     pub fn of<T>(request: &tonic::Request<T>) -> Author {
         let forwarded = || {
             let value = request.metadata().get_bin(IDENTITY_KEY)?;
@@ -74,7 +74,7 @@ impl Author {
             .unwrap_or_default()
     }
 
-    /// The name that is stored with what it writes; empty for root.
+    /// Returns the name that is stored with the author's writes. It is empty for root.
     pub fn name(&self) -> &str {
         self.0.author()
     }

@@ -32,7 +32,8 @@ pub fn queries(store: Store) -> MetricQuery {
     })
 }
 
-/// The endpoint for queries of the Prometheus at `base`. The error says what to write instead.
+/// Builds the URL of the query endpoint of the Prometheus at `base`. The error says what to write
+/// instead.
 pub fn query_url(base: &str) -> Result<Url, InvalidValue> {
     let expected = || InvalidValue::new("write a URL such as http://127.0.0.1:9090");
     let url = Url::parse(base).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -123,8 +124,8 @@ fn values(answer: &Value) -> Result<Vec<f64>, QueryError> {
     values.ok_or_else(|| failed("the result is neither a number nor an instant vector"))
 }
 
-/// Why an answer may lack series, such as a remote store that did not respond. Remarks on the query
-/// itself are also sent as warnings, and do not count.
+/// Returns why a response may lack series, such as a remote store that did not respond. Remarks on
+/// the query itself are also sent as warnings, and do not count.
 fn incompleteness(answer: &Value) -> Option<&str> {
     let mut warnings =
         answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);

@@ -18,10 +18,11 @@ pub enum CaChangeError {
 /// Decides about roots.
 #[async_trait]
 pub trait CaChange: Send + Sync + 'static {
-    /// The root that the cluster should have when its CA config becomes `wanted`: the present one
-    /// when nothing changes, the present one with a rotation to a new root, or without the rotation
-    /// that was going on. Writes nothing. It may ask external CAs, so it runs before the
-    /// transaction; what it returns is written only if the cluster is still the one that it was
-    /// given.
+    /// Returns the root CA that the cluster should have when its CA config becomes `wanted`. That
+    /// is the present root, either unchanged, with a rotation to a new root, or without the
+    /// rotation that was in progress.
+    ///
+    /// Writes nothing. It may call external CAs, so it runs before the transaction. The result is
+    /// written only if the cluster has not changed since.
     async fn change(&self, cluster: &Cluster, wanted: &CaConfig) -> Result<RootCa, CaChangeError>;
 }

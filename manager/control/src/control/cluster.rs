@@ -29,7 +29,7 @@ pub(super) async fn get(
     Ok(GetClusterResponse { cluster: Some(cluster) })
 }
 
-/// The clusters that pass the filters: one or none.
+/// Lists the clusters that match the filters: one or none.
 pub(super) async fn list(
     control: &ControlService,
     request: ListClustersRequest,
@@ -104,7 +104,8 @@ impl From<CaChangeError> for ControlError {
     }
 }
 
-/// The root stays; who has the old token can no longer join.
+/// Replaces the join tokens that `rotation` selects, so that the old ones no longer work. The root
+/// stays the same.
 fn rotate_join_tokens(cluster: &mut Cluster, rotation: &KeyRotation) {
     let Some(root_ca) = &mut cluster.root_ca else { return };
     let root = RootDigest::of(&root_ca.ca_cert);

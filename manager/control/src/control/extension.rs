@@ -13,7 +13,7 @@ use super::{
     ControlService, errors::ControlError, id_of, resource::refuse_reserved, validate, wanted,
 };
 
-/// As many resources are named in a text; more would not help who reads it.
+/// The most resources that an error message names. More would not help the reader.
 const RESOURCES_NAMED_MAX: usize = 5;
 
 /// One extension.

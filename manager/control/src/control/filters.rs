@@ -41,7 +41,7 @@ macro_rules! common_filter {
 pub(super) use common_filter;
 
 impl<'a> Filter<'a> {
-    /// The filter with these values; empty ones let everything through.
+    /// Creates a filter with these values. An empty list matches everything.
     pub(super) fn new(
         names: &'a [String],
         id_prefixes: &'a [String],
@@ -61,7 +61,7 @@ impl<'a> Filter<'a> {
         Filter { ignores_case: true, ..self }
     }
 
-    /// The narrowest question to an index that covers the filter.
+    /// Returns the narrowest index query that covers the filter.
     pub(super) fn by(&self) -> By {
         if !self.names.is_empty() {
             By::Or(self.names.iter().map(|name| By::Name((*name).to_owned())).collect())
@@ -88,7 +88,8 @@ impl<'a> Filter<'a> {
             && self.labels.is_none_or(|wanted| labels_match(wanted, labels))
     }
 
-    /// The objects that pass, by id. `labels` says which labels of an object count.
+    /// Lists the objects that match, ordered by ID. `labels` selects the labels of an object that
+    /// count.
     pub(super) fn list<T: Object>(
         &self,
         tables: &Tables,
@@ -98,8 +99,8 @@ impl<'a> Filter<'a> {
         self.list_by(self.by(), tables, labels, admits, |object| T::clone(object))
     }
 
-    /// Like [`list`](Self::list), with another question to an index that covers the filter, and
-    /// another way to `take` an object.
+    /// Lists objects like [`list`](Self::list), but with another index query that covers the
+    /// filter, and another way to `take` an object.
     pub(super) fn list_by<T: Object, R>(
         &self,
         by: By,
@@ -121,7 +122,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// The labels that users put on an object.
+/// Returns the labels that users put on an object.
 pub(super) fn own_labels<T: Object>(object: &T) -> Option<&BTreeMap<String, String>> {
     object.annotations().map(|annotations| &annotations.labels)
 }
@@ -138,7 +139,7 @@ pub(super) fn labels_match(
     })
 }
 
-/// The values contain it, or there are none.
+/// Returns whether `values` is empty or contains `actual`.
 pub(super) fn any_or_empty<T: PartialEq>(values: &[T], actual: &T) -> bool {
     values.is_empty() || values.contains(actual)
 }

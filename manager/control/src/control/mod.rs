@@ -116,7 +116,7 @@ impl ControlService {
         ControlService { shared: Arc::new(shared), ..self.clone() }
     }
 
-    /// The service for the handler of one request.
+    /// Returns a copy of the service that carries the origin and the author of this request.
     fn for_request<T>(&self, request: &Request<T>) -> ControlService {
         ControlService {
             shared: self.shared.clone(),
@@ -146,7 +146,7 @@ impl ControlService {
         Ok(Response::new(compute(&view)?))
     }
 
-    /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to
+    /// Counts the objects that an index query visits, as far as [`query`](Self::query) needs to
     /// know.
     fn visits<T: Object>(&self, by: By) -> usize {
         self.shared.store.view().count_up_to::<T>(by, INLINE_VISITS_MAX + 1)
@@ -181,7 +181,7 @@ impl ControlService {
     }
 }
 
-/// The object with this id, which the request must name.
+/// Returns the object with the ID from a request. Fails if the ID is empty or unknown.
 pub fn wanted<'a, T: Object>(tables: &'a Tables, id: &str) -> Result<&'a Arc<T>, ControlError> {
     if id.is_empty() {
         return Err(ControlError::argument(format!("the id of the {} must be provided", T::KIND)));
@@ -189,13 +189,13 @@ pub fn wanted<'a, T: Object>(tables: &'a Tables, id: &str) -> Result<&'a Arc<T>,
     tables.get_text::<T>(id).ok_or_else(|| ControlError::not_found(T::KIND, id))
 }
 
-/// The typed id of an object that must be there.
+/// Returns the typed ID for `id`. Fails if no such object is stored.
 pub fn stored<T: Object>(tables: &Tables, id: &str) -> Result<T::Id, ControlError> {
     let found = tables.get_text::<T>(id).and_then(|object| object.id().parse::<Id>().ok());
     found.map(T::Id::from).ok_or_else(|| ControlError::not_found(T::KIND, id))
 }
 
-/// The typed id of a stored object.
+/// Parses the ID of a stored object.
 fn id_of<T: Object>(object: &T) -> Result<T::Id, ControlError> {
     let id = object.id().parse::<Id>();
     id.map(T::Id::from).map_err(|_| ControlError::not_found(T::KIND, object.id()))

@@ -49,7 +49,7 @@ pub(super) async fn get(
     Ok(GetNetworkResponse { network: Some(network) })
 }
 
-/// The networks that pass the filters.
+/// Lists the networks that match the filters.
 pub(super) async fn list(
     control: &ControlService,
     request: ListNetworksRequest,

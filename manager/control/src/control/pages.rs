@@ -27,7 +27,8 @@ use super::{
 };
 
 impl ControlService {
-    /// The service for reads of this manager's store, once that has every acknowledged write.
+    /// Waits until this manager's store has every acknowledged write, and returns a service that
+    /// reads from it.
     async fn caught_up(&self) -> Result<ControlService, Status> {
         self.catch_up().await.map(|()| self.stale())
     }

@@ -33,16 +33,16 @@ pub trait Payload: Object {
     fn has_content_of(&self, spec: &Self::Spec) -> bool;
     fn spec_annotations(spec: &Self::Spec) -> Option<&Annotations>;
     fn annotations_mut(&mut self) -> &mut Annotations;
-    /// The query for the services and tasks that use the object.
+    /// Returns the query for the services and tasks that use the object.
     fn references(id: Self::Id) -> By;
     /// Whether lists include the object.
     fn is_listed(&self) -> bool;
 
-    /// The plugin that has the data.
+    /// Returns the name of the plugin that holds the data, if any.
     fn driver(&self) -> Option<&str> {
         None
     }
-    /// The object as replies contain it.
+    /// Returns the object as it may appear in replies.
     fn redacted(self) -> Self;
 }
 

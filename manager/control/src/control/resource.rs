@@ -28,7 +28,7 @@ pub(super) async fn get(
     Ok(GetResourceResponse { resource: Some(resource) })
 }
 
-/// The resources that pass the filters; an empty kind is any.
+/// Lists the resources that match the filters. An empty kind matches any.
 pub(super) async fn list(
     control: &ControlService,
     request: ListResourcesRequest,

@@ -29,7 +29,7 @@ pub(super) async fn get(
     Ok(GetTaskResponse { task: Some(Task::clone(wanted(&view, &request.task_id)?)) })
 }
 
-/// The tasks that pass the filters. Labels are those of the service.
+/// Lists the tasks that match the filters. The label filter uses the labels of the service.
 pub(super) async fn list(
     control: &ControlService,
     request: ListTasksRequest,
@@ -67,8 +67,8 @@ pub(super) async fn find<R: Send + 'static>(
     control.query(visits, found).await
 }
 
-/// The narrowest question to an index that covers the filters. Clients ask for the tasks of one
-/// service or node all the time.
+/// Returns the narrowest index query that covers the filters. Clients often ask for the tasks of
+/// one service or node.
 fn by(filter: &Filter, task_filters: &Filters) -> By {
     // An invalid ID matches no task.
     match filter.by() {

@@ -6,7 +6,7 @@ use skep_objects::{htpasswd, task::is_alive};
 use skep_proto::swarmkit::{Service, Task, Volume};
 use skep_store::{By, Object as _, Tables};
 
-/// As many users are named in a text; more would not help who reads it.
+/// The most users of an object that an error message names. More would not help the reader.
 const USERS_NAMED_MAX: usize = 5;
 
 /// "service web, task web.1.x …" for the services and the living tasks that refer to it, or `None`.
@@ -34,8 +34,8 @@ pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
     Some(format!("the following {what}{plural}: {names}"))
 }
 
-/// The names of the services that refer to it. While canaries run, the stable spec counts too:
-/// tasks restart with it.
+/// Returns the names of the services that refer to an object. While canaries run, the stable spec
+/// counts too, because tasks restart with it.
 fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
     let current = tables.find::<Service>(reference.clone());
     let of_routes = match &reference {
@@ -55,7 +55,7 @@ fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The names of the cluster volumes whose plugin needs it.
+/// Returns the names of the cluster volumes whose plugin needs the referenced secret.
 fn volumes(tables: &Tables, reference: &By) -> impl Iterator<Item = String> {
     let is_it =
         move |secret: &str| matches!(reference, By::ReferencedSecret(id) if id.as_str() == secret);
@@ -65,12 +65,13 @@ fn volumes(tables: &Tables, reference: &By) -> impl Iterator<Item = String> {
     users.map(|volume| volume.name().unwrap_or_default().into_owned())
 }
 
-/// The living tasks that refer to it.
+/// Returns the live tasks that refer to an object.
 fn tasks(tables: &Tables, reference: By) -> impl Iterator<Item = &Task> {
     tables.find::<Task>(reference).map(|task| &**task).filter(|task| is_alive(task))
 }
 
-/// How many there are, up to one more than are named, and the first of them.
+/// Counts the users, up to one more than a message names, and joins the first names. Returns `None`
+/// if there are no users.
 fn listed(users: impl Iterator<Item = String>) -> Option<(usize, String)> {
     let mut named: Vec<String> = users.take(USERS_NAMED_MAX + 1).collect();
     let count = named.len();

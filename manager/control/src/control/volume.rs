@@ -42,7 +42,7 @@ pub(super) async fn get(
     Ok(GetVolumeResponse { volume: Some(Volume::clone(wanted(&view, &request.volume_id)?)) })
 }
 
-/// The volumes that pass the filters.
+/// Lists the volumes that match the filters.
 pub(super) async fn list(
     control: &ControlService,
     request: ListVolumesRequest,
@@ -111,7 +111,8 @@ fn check_no_former_user(tables: &Tables, spec: &VolumeSpec) -> Result<(), Contro
     Ok(())
 }
 
-/// The attachment of a member has only the name of its group, so its tasks get that of the volume.
+/// Labels the tasks that use the volume through its group with the volume's name. Their attachments
+/// have only the name of the group.
 fn label_group_users(tx: &mut Tx, volume: &Volume) -> Result<(), StoreError> {
     let is_by_group = |attachment: &VolumeAttachment| {
         attachment.id == volume.id && attachment.source.starts_with(GROUP_PREFIX)

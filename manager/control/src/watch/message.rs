@@ -19,8 +19,8 @@ use crate::control::redact;
 /// message.
 pub(super) const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// The messages of a commit: one, unless it is very large. Only the last one has the version, so
-/// that a resumed client gets commits whole.
+/// Converts a commit to watch messages: one, unless the commit is very large. Only the last message
+/// has the version, so that a client that resumes gets whole commits.
 pub(super) fn messages(commit: &Commit, old: bool) -> VecDeque<WatchMessage> {
     let mut messages = VecDeque::new();
     let mut current = WatchMessage::default();
@@ -61,7 +61,8 @@ pub(super) fn wire_event(event: &Event, old: bool) -> watch_message::Event {
     }
 }
 
-/// Only updates have an old object.
+/// Converts one change to a watch event. Only updates carry the old object, and only if `old` is
+/// set.
 fn one<T: Object>(change: &Change<T>, old: bool, wire: impl Fn(&T) -> Of) -> watch_message::Event {
     let object = |object: &Arc<T>| WireObject { object: Some(wire(object)) };
     let before = change.old.as_ref().filter(|_| old && change.new.is_some());

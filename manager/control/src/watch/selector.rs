@@ -13,7 +13,7 @@ use crate::control::{errors::ControlError, validate::known};
 /// The most entries of one request, and filters of one entry: each event is held against them.
 const ENTRIES_MAX: usize = 100;
 
-/// The selector that the entries ask for; without entries, everything.
+/// Builds the selector that the entries ask for. Without entries, it selects everything.
 pub(super) fn selector(entries: &[WatchEntry]) -> Result<Selector, ControlError> {
     if entries.is_empty() {
         return Ok(Selector::all());

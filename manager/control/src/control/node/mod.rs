@@ -41,8 +41,8 @@ pub(super) async fn get(
     Ok(GetNodeResponse { node: Some(node) })
 }
 
-/// The nodes that pass the filters. `labels` are the engine's, `node_labels` the operator's; the
-/// role is the one that the node has, not the desired one.
+/// Lists the nodes that match the filters. `labels` are the engine's, and `node_labels` the
+/// operator's. The role filter uses the node's current role, not the desired one.
 pub(super) async fn list(
     control: &ControlService,
     request: ListNodesRequest,
@@ -180,14 +180,14 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
     })
 }
 
-/// The members of the raft group by node id. A node has no status as a manager before it votes:
-/// clients count on those that have one.
+/// Returns the voting members of the raft group by node ID. A node has no manager status before it
+/// votes, because clients count on those that have one.
 fn members(group: &dyn RaftGroup) -> HashMap<String, MemberState> {
     let members = group.members().into_iter().filter(|member| !member.learner);
     members.map(|member| (member.node_id.clone(), member)).collect()
 }
 
-/// The node with what the raft group knows of it now; the store does not hold that.
+/// Adds the node's current status in the raft group, which the store does not hold.
 fn with_status(mut node: Node, members: &HashMap<String, MemberState>) -> Node {
     node.manager_status = members.get(&node.id).map(|member| ManagerStatus {
         raft_id: member.raft_id,

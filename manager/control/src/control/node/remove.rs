@@ -86,8 +86,8 @@ fn shut_out(tx: &mut Tx, id: &NodeId) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// The expiry of the node's last certificate. Without a readable one, the node stays blacklisted
-/// forever.
+/// Returns when the node's last certificate expires. Without a readable one, the node stays
+/// blacklisted forever.
 fn certificate_expiry(node: &Node) -> Option<Timestamp> {
     let chain = Certificate::from_pem(&node.certificate.as_ref()?.certificate).ok()?;
     Some(Timestamp::from(chain.first()?.not_after))

@@ -19,7 +19,7 @@ const UPDATE_MONITOR_SECONDS: i64 = 5;
 /// Tasks that are updated at a time.
 const UPDATE_PARALLELISM: u64 = 1;
 
-/// The spec with the defaults filled in.
+/// Fills in the defaults that the spec leaves out.
 pub(super) fn with_defaults(mut spec: ServiceSpec) -> ServiceSpec {
     if !is_job_spec(&spec) {
         spec.update = Some(update_config(spec.update));

@@ -55,7 +55,7 @@ pub(super) async fn get(
     Ok(GetServiceResponse { service: Some(service) })
 }
 
-/// The services that pass the filters.
+/// Lists the services that match the filters.
 pub(super) async fn list(
     control: &ControlService,
     request: ListServicesRequest,
@@ -154,16 +154,16 @@ pub fn delete(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// The spec fits what is there: its references exist, its ports are free, and the network for them
-/// is there. Asked inside of the transaction that writes the service, so that of two that want one
-/// port only one gets it.
+/// Checks the spec against the store: its references exist, its ports are free, and the network for
+/// them exists. Call it inside the transaction that writes the service, so that two services cannot
+/// get the same port.
 fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlError> {
     has_what_it_needs(tables, spec)?;
     ports::free(tables, spec, id)
 }
 
-/// The objects that the spec refers to exist, and so does the ingress network if it needs one.
-/// No other stack has its host names, or its names on the proxy's network.
+/// Checks that the objects that the spec refers to exist, as does the ingress network if it needs
+/// one. Also checks that no other stack has its host names, or its names on the proxy's network.
 pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
     host_names::free(tables, spec)?;

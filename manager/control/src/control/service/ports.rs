@@ -8,9 +8,9 @@ use skep_store::{Object, Tables};
 
 use super::super::errors::ControlError;
 
-/// The ports that the spec publishes are free: an ingress port is bound on every node, so no other
-/// service may have it in either mode. A host port is bound only where a task runs, so it clashes
-/// with ingress ports alone.
+/// Checks that the ports that the spec publishes are free. An ingress port is bound on every node,
+/// so no other service may have it in either mode. A host port is bound only where a task runs, so
+/// it conflicts only with ingress ports.
 pub(super) fn free(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlError> {
     let asked: HashMap<_, &PortConfig> =
         ports::asked(spec).map(|port| (ports::key(port), port)).collect();

@@ -15,8 +15,8 @@ use super::{
 /// The placeholder for the ID that a service would get. Real IDs are longer.
 const NO_ID: &str = "planned";
 
-/// The service as it would be stored. An empty ID means a new service. A version, if given, must be
-/// that of the stored service.
+/// Returns the service as it would be stored, without writing it. An empty ID means a new service.
+/// A version, if given, must be that of the stored service.
 pub fn prospective(
     tables: &Tables,
     service_id: &str,

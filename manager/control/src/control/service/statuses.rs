@@ -47,7 +47,7 @@ pub(in super::super) async fn statuses(
     Ok(statuses.map(|statuses| ListServiceStatusesResponse { statuses }))
 }
 
-/// The status of one service, as every list and explanation gives it.
+/// Counts the tasks of one service, in the way that every list and explanation shows them.
 pub fn status(tables: &Tables, id: &str) -> ServiceStatus {
     count_tasks(tables, id, true)
 }

@@ -206,8 +206,8 @@ fn allowed(stored: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError
     Ok(())
 }
 
-/// The service with its next spec. The version of that is the one of the service that the client
-/// saw: it tells tasks of this spec from older ones.
+/// Returns the service with `spec` as its new spec. The spec's version is the service version that
+/// the client saw, and distinguishes tasks of this spec from older ones.
 fn advanced(old: &Service, spec: &ServiceSpec) -> Service {
     Service {
         spec: Some(spec.clone()),
@@ -223,7 +223,7 @@ fn seen_version(service: &Service) -> Version {
     service.meta.as_ref().and_then(|meta| meta.version).unwrap_or_default()
 }
 
-/// The service with its two specs swapped.
+/// Rolls the service back by swapping its current and previous spec.
 fn rolled_back(old: &Service, now: Timestamp) -> Result<Service, ControlError> {
     let mut service = old.clone();
     if service.previous_spec.is_none() {

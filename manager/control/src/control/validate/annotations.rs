@@ -86,7 +86,8 @@ fn alphanumeric_with(name: &str, others: &[u8]) -> bool {
         && bytes.iter().all(|b| b.is_ascii_alphanumeric() || others.contains(b))
 }
 
-/// The parts of an extension: any name, which becomes the kind of its resources.
+/// Validates the annotations and the description of an extension. It may have any name, which
+/// becomes the kind of its resources.
 pub fn extension(annotations: &Option<Annotations>, description: &str) -> Checked {
     /// The longest description.
     const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
@@ -99,7 +100,7 @@ pub fn extension(annotations: &Option<Annotations>, description: &str) -> Checke
     })
 }
 
-/// The parts of a resource.
+/// Validates the annotations, the kind and the payload of a resource.
 pub fn resource(annotations: &Option<Annotations>, kind: &str, payload: Option<&Any>) -> Checked {
     /// The largest payload; the same as that of a config.
     const PAYLOAD_BYTES_MAX: usize = 1000 * 1024;

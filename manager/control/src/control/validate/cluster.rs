@@ -29,10 +29,10 @@ use crate::prometheus;
 const CERTIFICATE_EXPIRY_MIN: Duration = Duration::from_secs(60 * 60);
 /// Every manager reads the cluster object on many paths.
 const CLUSTER_SPEC_BYTES_MAX: usize = 256 * 1024;
-/// As many external CAs as are ever tried in a row.
+/// The most external CAs that a spec may have, which is as many as are ever tried in a row.
 const EXTERNAL_CAS_MAX: usize = 16;
 
-/// The spec of the cluster. A new root is judged where the rotation starts.
+/// Validates the spec of the cluster. A new root is checked where the rotation starts.
 pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     let spec = required(spec, "the cluster's spec")?;
     let name = spec.annotations.as_ref().map_or("", |a| a.name.as_str());

@@ -8,7 +8,8 @@ use super::{Checked, Invalid, ensure};
 /// specs have far fewer.
 const CONSTRAINTS_MAX: usize = 1_000;
 
-/// The constraints of one task. A key that no node has is not an error: then no node matches.
+/// Validates the placement constraints of a task. A key that no node has is not an error: then no
+/// node matches.
 pub(super) fn constraints(constraints: &[String]) -> Checked {
     ensure(constraints.len() <= CONSTRAINTS_MAX, || {
         format!(

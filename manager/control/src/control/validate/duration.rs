@@ -27,7 +27,7 @@ pub fn non_negative(duration: Option<&Duration>, what: &str) -> Checked<Option<S
     Ok(Some(duration))
 }
 
-/// Like [`non_negative`], for a duration that may also be negative.
+/// Validates a duration like [`non_negative`], but also allows a negative one.
 pub fn any_sign(duration: Option<&Duration>, what: &str) -> Checked {
     let magnitude = duration.map(|&Duration { seconds, nanos }| {
         if seconds <= 0 && nanos <= 0 {

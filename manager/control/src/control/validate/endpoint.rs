@@ -15,8 +15,8 @@ use super::{Checked, at_most, ensure, known, refuse};
 /// a raft entry; and every task carries them.
 const PORTS_BYTES_MAX: usize = 64 * 1024;
 
-/// The endpoint of a service, when there is one. Clashes with other services are found when it is
-/// written.
+/// Validates the endpoint of a service, if it has one. Conflicts with other services are found when
+/// the service is written.
 pub(super) fn endpoint_spec(endpoint: Option<&EndpointSpec>) -> Checked {
     let Some(endpoint) = endpoint else { return Ok(()) };
     at_most(endpoint, PORTS_BYTES_MAX, "the list of the service's ports")?;

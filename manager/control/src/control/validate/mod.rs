@@ -62,17 +62,17 @@ fn refuse<T>(text: impl Into<String>) -> Checked<T> {
     Err(Invalid::Argument(text.into()))
 }
 
-/// The spec, which must be there.
+/// Returns the spec, or an error if it is missing.
 fn required<'a, T>(spec: &'a Option<T>, what: &str) -> Checked<&'a T> {
     spec.as_ref().ok_or_else(|| Invalid::Argument(format!("{what} is missing")))
 }
 
-/// The value of an enum off the wire, which may be any number.
+/// Converts a number from the wire to its enum value, and rejects unknown numbers.
 pub fn known<E: TryFrom<i32>>(value: i32, what: &str) -> Checked<E> {
     E::try_from(value).or_else(|_| refuse(format!("{what} {value} is not a known value")))
 }
 
-/// The encoded message must not be longer than `max` bytes.
+/// Checks that the encoded message is at most `max` bytes long.
 fn at_most(message: &impl Message, max: usize, what: &str) -> Checked {
     let len = message.encoded_len();
     ensure(len <= max, || format!("{what} takes {len} bytes; at most {max} are allowed"))

@@ -10,7 +10,7 @@ use skep_proto::swarmkit::{
 
 use super::{Checked, ensure, known, refuse, template};
 
-/// The mounts of one container: each well-formed, no two in one place.
+/// Checks that each mount of a container is well-formed, and that no two have the same target.
 pub(super) fn mounts(mounts: &[Mount]) -> Checked {
     let mut targets = HashSet::new();
     for mount in mounts {

@@ -18,7 +18,7 @@ const PREDEFINED_NAMES: [&str; 3] = ["bridge", "host", "none"];
 /// The longest spec of a network: every task's attachment carries it.
 const NETWORK_BYTES_MAX: usize = 128 * 1024;
 
-/// The spec of a network that is to be created.
+/// Validates the spec of a new network.
 pub fn network_spec(spec: &Option<NetworkSpec>) -> Checked<&NetworkSpec> {
     let spec = required(spec, "the network's spec")?;
     let annotations = dns_name(&spec.annotations, "network")?;
@@ -67,7 +67,7 @@ pub fn network_spec(spec: &Option<NetworkSpec>) -> Checked<&NetworkSpec> {
     Ok(spec)
 }
 
-/// The driver's name; empty for the default, which is overlay.
+/// Returns the driver's name. It is empty for the default, which is overlay.
 fn driver_name(spec: &NetworkSpec) -> &str {
     spec.driver_config.as_ref().map_or("", |driver| &driver.name)
 }
@@ -141,7 +141,8 @@ fn within(subnet: &IpNet, address: &str, what: &str) -> Checked {
     }
 }
 
-/// The subnets of one network must not overlap: one address could be given twice.
+/// Checks that the subnets of a network do not overlap. Otherwise an address could be allocated
+/// twice.
 fn apart(configs: &[IpamConfig]) -> Checked {
     let mut subnets = configs.iter().map(|c| subnet(&c.subnet)).collect::<Checked<Vec<_>>>()?;
     subnets.retain(|subnet| !subnet.addr().is_unspecified());

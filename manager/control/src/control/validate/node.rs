@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{
 
 use super::{Checked, annotations::unnamed, known, refuse, required};
 
-/// The spec of a node.
+/// Validates the spec of a node.
 pub fn node_spec(spec: &Option<NodeSpec>) -> Checked<&NodeSpec> {
     let spec = required(spec, "the node's spec")?;
     unnamed(spec.annotations.as_ref(), "node")?;

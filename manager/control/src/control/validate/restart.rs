@@ -4,7 +4,7 @@ use skep_proto::swarmkit::{RestartPolicy, restart_policy::RestartCondition};
 
 use super::{Checked, duration::non_negative, known};
 
-/// The restart policy of a task, when there is one.
+/// Validates the restart policy of a task, if it has one.
 pub(super) fn restart_policy(policy: Option<&RestartPolicy>) -> Checked {
     let Some(policy) = policy else { return Ok(()) };
     known::<RestartCondition>(policy.condition, "restart condition")?;

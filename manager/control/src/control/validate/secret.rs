@@ -13,7 +13,7 @@ use super::{
 /// Configs are smaller than this.
 const CONFIG_BYTES: usize = 1000 * 1024;
 
-/// The spec of a secret that is to be created.
+/// Validates the spec of a new secret.
 pub fn secret_spec(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     let spec = required(spec, "the secret's spec")?;
     file_name(&spec.annotations, "secret")?;
@@ -30,7 +30,7 @@ pub fn secret_spec(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     Ok(spec)
 }
 
-/// The spec of a config that is to be created.
+/// Validates the spec of a new config.
 pub fn config_spec(spec: &Option<ConfigSpec>) -> Checked<&ConfigSpec> {
     let spec = required(spec, "the config's spec")?;
     file_name(&spec.annotations, "config")?;
@@ -40,16 +40,16 @@ pub fn config_spec(spec: &Option<ConfigSpec>) -> Checked<&ConfigSpec> {
     Ok(spec)
 }
 
-/// The spec of a secret whose labels are to change; the data may be left out. The name is compared
-/// with the present one.
+/// Validates the spec in an update of a secret's labels. The data may be left out. The caller
+/// compares the name with the present one.
 pub fn secret_labels(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     let spec = required(spec, "the secret's spec")?;
     unnamed(spec.annotations.as_ref(), "secret")?;
     Ok(spec)
 }
 
-/// The spec of a config whose labels are to change; the data may be left out. The name is compared
-/// with the present one.
+/// Validates the spec in an update of a config's labels. The data may be left out. The caller
+/// compares the name with the present one.
 pub fn config_labels(spec: &Option<ConfigSpec>) -> Checked<&ConfigSpec> {
     let spec = required(spec, "the config's spec")?;
     unnamed(spec.annotations.as_ref(), "config")?;

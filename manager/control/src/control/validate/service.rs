@@ -13,7 +13,7 @@ use super::{
 /// finger (or a -1 that became 2^64 - 1) must not fill the managers' memory.
 const TASKS_MAX: u64 = 1_000_000;
 
-/// The spec of a service.
+/// Validates the spec of a service.
 pub fn service_spec(spec: &Option<ServiceSpec>) -> Checked<&ServiceSpec> {
     let spec = required(spec, "the service's spec")?;
     dns_name(&spec.annotations, "service")?;

@@ -13,7 +13,7 @@ use super::{
 /// The shortest name of a runtime that a plugin brings.
 const GENERIC_KIND_MIN: usize = 3;
 
-/// The task part of a service's spec.
+/// Validates the task part of a service's spec.
 pub(super) fn task_spec(spec: &TaskSpec) -> Checked {
     requirements(spec.resources.as_ref())?;
     restart_policy(spec.restart.as_ref())?;

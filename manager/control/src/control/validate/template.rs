@@ -49,8 +49,8 @@ pub(super) fn expandable(template: &str, what: &str) -> Checked {
     })
 }
 
-/// The data of a secret or config, when it is a template. The text quotes nothing of it: it may be
-/// secret.
+/// Validates the data of a secret or config if it is a template. The error quotes none of the data,
+/// which may be secret.
 pub(super) fn expandable_payload(data: &[u8], templating: Option<&Driver>, what: &str) -> Checked {
     let Some(templating) = templating else { return Ok(()) };
     ensure(templating.name == GOLANG, || {
@@ -70,7 +70,7 @@ pub(super) fn expandable_payload(data: &[u8], templating: Option<&Driver>, what:
     })
 }
 
-/// The number of the character that begins at a byte, counted from 1.
+/// Converts a byte offset to the number of the character that begins there, counted from 1.
 fn character(template: &[u8], at: usize) -> usize {
     String::from_utf8_lossy(&template[..at.min(template.len())]).chars().count() + 1
 }

@@ -18,7 +18,8 @@ use super::{
 /// The longest spec of a volume: what a plugin needs to make it, not data.
 const VOLUME_BYTES_MAX: usize = 256 * 1024;
 
-/// The spec in an update. Only what can change is checked: stock managers have accepted more.
+/// Validates the spec in an update of a volume. Only what can change is checked, because stock
+/// managers have accepted more.
 pub fn volume_update(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     let spec = required(spec, "the volume's spec")?;
     unnamed(spec.annotations.as_ref(), "volume")?;
@@ -27,7 +28,7 @@ pub fn volume_update(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     Ok(spec)
 }
 
-/// The spec of a new volume.
+/// Validates the spec of a new volume.
 pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     let spec = required(spec, "the volume's spec")?;
     file_name(&spec.annotations, "volume")?;

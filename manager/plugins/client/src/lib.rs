@@ -47,7 +47,7 @@ pub trait PluginSource: Send + Sync {
 pub struct Plugins(Arc<OnceLock<Box<dyn PluginSource>>>);
 
 impl Plugins {
-    /// Only the first call counts.
+    /// Sets the source of the plugins. Only the first call has an effect.
     pub fn set(&self, source: impl PluginSource + 'static) {
         self.0.get_or_init(|| Box::new(source));
     }

@@ -51,7 +51,7 @@ async fn follow_changes(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugin
     }
 }
 
-/// The volumes, and removed ones that still have a record.
+/// Returns the IDs of all cluster volumes, including removed ones that still have a record.
 fn all(tables: &Tables) -> Vec<VolumeId> {
     let records = skep_records::list_readable::<ClusterVolumeRecord>(tables, &[]);
     let ids = tables.all::<Volume>().map(|volume| volume.id.parse());

@@ -25,7 +25,7 @@ pub enum ReleaseError {
     Store(#[from] StoreError),
 }
 
-/// The cluster volume of this name, if a slot keeps it.
+/// Finds the cluster volume with this name, if a slot keeps it.
 pub fn kept_volume<'t>(tables: &'t Tables, name: &str) -> Option<&'t Volume> {
     let volume: &Volume = tables.find_one::<Volume>(By::Name(name.to_owned()))?;
     (cluster_volumes::name(volume) == name && owners(volume).next().is_some()).then_some(volume)

@@ -26,8 +26,8 @@ pub fn of_removal(tables: &Tables, node: &Node) -> Vec<NodeData> {
     warnings.map(|warning| NodeData { warning, ..Default::default() }).collect()
 }
 
-/// The tasks that a volume holds on the node, or that stop before their replacement starts.
-/// `has_target` says whether a node that stays can attach a volume.
+/// Returns the tasks that a cluster volume holds on a drained node, or that must stop before their
+/// replacement starts. `has_target` says whether one of the remaining nodes can attach a volume.
 pub fn of_drain(
     tables: &Tables,
     node: &Node,

@@ -77,7 +77,7 @@ pub fn decode(step: &Step, response: &[u8]) -> Result<Outcome, Status> {
     })
 }
 
-/// The result of a step for which the plugin has no call.
+/// Returns the outcome to assume for a step for which the plugin has no call.
 pub fn skipped(volume: &Volume, step: &Step) -> Outcome {
     match step {
         Step::Create => {
@@ -93,7 +93,7 @@ pub fn malformed(error: prost::DecodeError) -> Status {
     Status::internal(format!("its response is malformed: {error}"))
 }
 
-/// The text of an error without the volume's secrets. Some plugins quote their request.
+/// Removes the volume's secrets from an error message. Some plugins quote their request in it.
 pub fn redacted(tables: &Tables, volume: &Volume, text: &str) -> String {
     let secrets = secrets(tables, volume).unwrap_or_default();
     let values = secrets.values().map(|value| value.trim()).filter(|value| !value.is_empty());

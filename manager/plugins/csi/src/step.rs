@@ -26,7 +26,7 @@ pub enum Outcome {
 }
 
 impl Step {
-    /// The calls that the state of the volume asks for.
+    /// Returns the plugin calls that the volume's state requires.
     pub fn all(volume: &Volume) -> Vec<Step> {
         // Also before a deletion, which needs the plugin's ID of the volume.
         if volume.volume_info.is_none() {

@@ -67,7 +67,7 @@ pub fn has_unused_node(tables: &Tables, volume: &Volume) -> bool {
     volume.publish_status.iter().any(|status| released_state(tables, volume, status).is_some())
 }
 
-/// The next state on a node that has no task for the volume.
+/// Returns the volume's next publish state on a node, once no task uses it there.
 fn released_state(tables: &Tables, volume: &Volume, status: &VolumePublishStatus) -> Option<State> {
     if users_on(tables, volume, &status.node_id).next().is_some() {
         return None;
@@ -100,7 +100,8 @@ fn record_nodes(tx: &mut Tx, volume: &Volume) -> Result<(), RecordError> {
     records::modify(tx, &volume.id, |stored| *stored = record)
 }
 
-/// The tasks are stopped, not rejected: the volume must stay until their containers have ended.
+/// Stops the tasks that use a drained volume. They are stopped, not rejected, because the volume
+/// must stay until their containers have ended.
 fn stop_if_drained(tx: &mut Tx, volume: &Volume) -> Result<(), StoreError> {
     if availability(volume) != VolumeAvailability::Drain {
         return Ok(());
@@ -132,7 +133,7 @@ fn show_errors_in_tasks(tx: &mut Tx, volume: &Volume) -> Result<(), StoreError> 
     changes.iter().take(TASKS_MAX).try_for_each(|(id, text)| explain_wait(tx, *id, text))
 }
 
-/// The volume, if it still needs this step.
+/// Returns the volume, if it still needs this step.
 pub fn needing(tables: &Tables, id: VolumeId, step: &Step) -> Option<Volume> {
     let volume = tables.get::<Volume>(&id)?;
     Step::all(volume).contains(step).then(|| Volume::clone(volume))

@@ -59,14 +59,15 @@ struct State {
     permits: HashMap<String, Arc<Semaphore>>,
 }
 
-/// The secrets with a driver that the task still needs.
+/// Returns the task's secrets that have a driver, as long as the task is still starting.
 fn needed(tables: &Tables, task: &Task) -> Vec<Arc<Secret>> {
     let is_starting = is_wanted(task) && state(task) < TaskState::Running as i32;
     if is_starting { driver_secrets(tables, task) } else { Vec::new() }
 }
 
 impl DriverSecrets {
-    /// The secrets to send with a task. `None` if it has to wait; they are then requested.
+    /// Returns the driver secrets to send with a task. If their values are not there yet, requests
+    /// them and returns `None`, and the task has to wait.
     pub fn of_task(&self, tables: &Tables, task: &Task) -> Option<Vec<Secret>> {
         if needed(tables, task).is_empty() {
             return Some(Vec::new());

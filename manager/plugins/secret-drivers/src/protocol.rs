@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 pub const GET_SECRET: &str = "/SecretProvider.GetSecret";
 
-/// Why there is no value. No variant quotes one.
+/// Why a driver gave no value for a secret. No variant quotes a value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DriverError {
     #[error("{}", error_line(.0))]
@@ -101,7 +101,8 @@ pub fn value(response: &[u8]) -> Result<Bytes, DriverError> {
     Ok(Bytes::from_owner(value))
 }
 
-/// The secret as a node gets it. An engine looks for this ID before the plain one.
+/// Builds the secret as a node gets it, with the ID `SECRET.TASK`. An engine looks for this ID
+/// before the plain one.
 pub fn for_task(secret: &Secret, task: &Task, value: Bytes) -> Secret {
     let id = format!("{}.{}", secret.id, task.id);
     let mut of_task = Secret { id, internal: true, ..secret.clone() };

@@ -61,7 +61,8 @@ pub async fn run(store: Store, reports: Reports, links: Links) {
     }
 }
 
-/// The plans that have a target, by the ID of the daemon that runs them.
+/// Builds the probe plans, by the ID of the daemon that runs them. Plans without a target are left
+/// out.
 fn plans(tables: &Tables, can_probe: impl Fn(&Node) -> bool) -> HashMap<String, OverlayPlan> {
     let mut plans: HashMap<String, OverlayPlan> = HashMap::new();
     let mut covered = HashSet::new();

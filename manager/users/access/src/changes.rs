@@ -15,7 +15,7 @@ use crate::{
     spec::{login, replicas},
 };
 
-/// The changes from one spec to another, with commas.
+/// Describes the changes from one service spec to another, separated by commas.
 pub fn of_service(mut old: ServiceSpec, new: &ServiceSpec) -> String {
     old.task.iter_mut().for_each(|task| Form::Role.apply_to_task(task));
     let mut changes = Vec::new();

@@ -18,7 +18,7 @@ fn may_send(scope: &Scope<'_>, stack: &str) -> Result<(), Refusal> {
     scope.require(Deploy, Some(stack))
 }
 
-/// The stack of the image; empty if it has none, or does not exist.
+/// Returns the stack of the requested image, or an empty string if it has none or does not exist.
 pub(crate) fn stack_of(tables: &Tables, request: &SwarmImageRequest) -> String {
     let image = skep_records::get::<SwarmImage>(tables, &[&request.repository, &request.digest]);
     image.ok().flatten().map(|image| image.stack).unwrap_or_default()

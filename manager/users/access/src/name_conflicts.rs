@@ -30,7 +30,7 @@ pub fn are_allowed(tables: &Tables, spec: &ServiceSpec) -> bool {
         .is_some_and(|policy| policy.allows(&Exception::Feature(Feature::Aliases)))
 }
 
-/// The conflicts that these specs of one stack add, and its policy does not allow.
+/// Returns the name conflicts that these specs of one stack add, unless its policy allows them.
 fn added<'t>(tables: &'t Tables, specs: &[&'t ServiceSpec]) -> Vec<Conflict<'t>> {
     let mut conflicts = new_conflicts(tables, specs);
     conflicts.retain(|_| !are_allowed(tables, specs[0]));

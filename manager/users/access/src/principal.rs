@@ -91,8 +91,8 @@ impl Principal {
         })
     }
 
-    /// The refusal for a missing permission. `place` continues the sentence, as in
-    /// ` in stack shop`.
+    /// Builds the refusal for a missing permission. `place` continues the sentence, as in ` in
+    /// stack shop`.
     pub fn lacks(&self, permission: Permission, place: &str) -> Refusal {
         self.lacks_in(permission, place, None)
     }
@@ -125,14 +125,15 @@ impl Principal {
         Refusal::Denied(text)
     }
 
-    /// The stack to suggest in a refusal that concerns no particular one.
+    /// Returns the stack to suggest in a refusal that concerns no particular one.
     pub(crate) fn usual_stack(&self) -> &str {
         let first = self.grants.first().map_or("", |grant| &grant.stack);
         let is_only = !first.is_empty() && self.grants.iter().all(|grant| grant.stack == first);
         if is_only { first } else { ANY_STACK }
     }
 
-    /// The registries on loopback and link-local addresses that managers ask for this user.
+    /// Returns the registries on loopback and link-local addresses that managers may contact for
+    /// this user.
     pub fn local_registries(&self, tables: &Tables) -> Vec<String> {
         let policies = skep_records::list_readable::<StackPolicy>(tables, &[]);
         let allowed = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
@@ -140,8 +141,9 @@ impl Principal {
     }
 }
 
-/// The registries on loopback and link-local addresses that the leader asks about the images of a
-/// stack. `None` for all of them, if only administrators can deploy it.
+/// Returns the registries on loopback and link-local addresses that the leader may ask about the
+/// images of a stack. `None` means all of them, and applies if only administrators can deploy the
+/// stack.
 pub fn local_registries_of_stack(tables: &Tables, stack: &str) -> Option<Vec<String>> {
     let may_deploy = |user: User| {
         let gives = |permission, stack| user.grants.iter().any(|g| g.gives(permission, stack));
@@ -153,7 +155,7 @@ pub fn local_registries_of_stack(tables: &Tables, stack: &str) -> Option<Vec<Str
         .then(|| Policy::of(tables, stack).unreadable_as_absent().registries().collect())
 }
 
-/// The grants of these users and groups. One that cannot be read has none.
+/// Collects the grants of these users and groups. One whose record cannot be read has none.
 pub fn grants_of<'n>(tables: &Tables, names: impl IntoIterator<Item = &'n String>) -> Vec<Grant> {
     let users =
         names.into_iter().filter_map(|name| users::user(tables, name).unreadable_as_absent());

@@ -53,7 +53,8 @@ pub(crate) fn spec(spec: &mut ServiceSpec, may_deploy: bool) -> Hidden {
     Hidden { backup_commands, ..hide(task) }
 }
 
-/// The labels themselves stay, because they also turn backups on.
+/// Hides the values of the labels with backup commands, and returns the original values. The labels
+/// themselves stay, because they also turn backups on.
 fn hide_backup_commands(service: &mut Annotations) -> Vec<(&'static str, String)> {
     let hide = |label| Some((label, replace(service.labels.get_mut(label)?, HIDDEN.to_owned())));
     COMMAND_LABELS.into_iter().filter_map(hide).collect()

@@ -165,7 +165,8 @@ fn explanation(reply: &mut skep::ExplainResponse, scope: &Scope<'_>) {
     placements(reply.placements.iter_mut(), reply.notes.iter_mut().chain(of_tasks), scope);
 }
 
-/// The reasons against a node may name the services that are in the way.
+/// Removes hidden names from placement explanations and from `texts`. The reasons against a node
+/// may name the services that are in the way.
 fn placements<'r>(
     placements: impl Iterator<Item = &'r mut PlacementExplanation>,
     texts: impl Iterator<Item = &'r mut String>,
@@ -217,8 +218,8 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
     }
 }
 
-/// The reports have the managers' logs. Who sees only some stacks gets the findings that are about
-/// nothing else.
+/// Redacts a diagnosis. The managers' reports are removed, because they contain their logs. A user
+/// who sees only some stacks gets the findings that are about nothing else.
 fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
     // The finding about credentials names users and their credentials, which only administrators

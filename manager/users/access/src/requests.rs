@@ -82,7 +82,7 @@ checks! {
     skep::GetPolicyRequest: |request, scope| scope.require(View, Some(&request.stack));
 }
 
-/// The checker for the stack that a new object names.
+/// Returns the checker for the stack in a new object's label, if the user may deploy that stack.
 fn checker_for_new<'c>(
     scope: &Scope<'c>,
     kind: Kind,
@@ -94,7 +94,7 @@ fn checker_for_new<'c>(
     scope.require(Deploy, Some(stack)).map(|()| Checker::new(scope.tables, stack))
 }
 
-/// The checker for a stack that the user may deploy.
+/// Returns the checker for a stack, if the user may deploy it.
 fn deployer_of<'c>(scope: &Scope<'c>, stack: &'c str) -> Result<Checker<'c>, Refusal> {
     scope.require(Deploy, Some(stack)).map(|()| Checker::new(scope.tables, stack))
 }
@@ -105,7 +105,7 @@ fn merge(scope: &Scope<'_>, request: &skep::MergeFilesRequest) -> Result<(), Ref
     deployer_of(scope, &wanted.stack)?.written_volume(&wanted.volume)
 }
 
-/// The checker for the stack of a stored object.
+/// Returns the checker for the stack of a stored object. Refuses an object outside of a stack.
 fn checker_for<'c, T: Object>(scope: &Scope<'c>, object: &'c T) -> Result<Checker<'c>, Refusal> {
     let stack = stack_of(object).ok_or_else(|| {
         scope
@@ -124,8 +124,8 @@ fn new_service(scope: &Scope<'_>, spec: &Option<ServiceSpec>) -> Result<(), Refu
     spec.as_ref().map_or(Ok(()), |spec| checker.service(None, spec))
 }
 
-/// The spec that an update by this user gives the service: what they sent, with what they could not
-/// see.
+/// Returns the spec that an update by this user gives the service: what they sent, plus the stored
+/// parts that they could not see.
 pub fn spec_to_store(
     scope: &Scope<'_>,
     request: &swarmkit::UpdateServiceRequest,
@@ -162,7 +162,8 @@ pub fn spec_to_store(
     }
 }
 
-/// The previous spec must be one that the stack may have now. It has its own registry credentials.
+/// Checks a rollback: the previous spec must be one that the stack may have now. That spec has its
+/// own registry credentials.
 fn rolled_back(scope: &Scope<'_>, service: &Service) -> Result<(), Refusal> {
     let (Some(current), Some(previous)) = (&service.spec, &service.previous_spec) else {
         return Ok(());
@@ -285,7 +286,8 @@ fn new_config(scope: &Scope<'_>, annotations: Option<&Annotations>) -> Result<()
     )
 }
 
-/// The plugin of a secret reads its labels, so those cannot change either.
+/// Checks a change of the labels of a secret or config. The plugin of a secret reads its labels, so
+/// those cannot change either.
 fn relabelled<T: Object>(
     scope: &Scope<'_>,
     id: &str,
@@ -359,7 +361,7 @@ fn released(scope: &Scope<'_>, request: &skep::ReleaseSlotsRequest) -> Result<()
     }
 }
 
-/// The services that a selector means.
+/// Returns the services that a canary selector names, if the user may operate them.
 fn canaries<'s>(
     scope: &Scope<'s>,
     selector: Option<&skep::CanarySelector>,
@@ -383,8 +385,8 @@ fn aborted(scope: &Scope<'_>, selector: Option<&skep::CanarySelector>) -> Result
         .try_for_each(|service| rolled_back(scope, &as_written(service.clone())))
 }
 
-/// The secrets and configs of a file, and the names of its networks. The rest is checked in the
-/// plan, where references have IDs.
+/// Checks a deployment request: the secrets and configs of its file, and the names of its networks.
+/// The rest is checked in the plan, where references have IDs.
 fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<(), Refusal> {
     let stack = request.stack.as_str();
     let Some(Source::File(file)) = &request.source else {
@@ -412,8 +414,8 @@ fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<()
     })
 }
 
-/// The stored object that a file declares again. Deployments compare the two, so it must be of the
-/// stack.
+/// Returns the annotations of the stored object that a file declares again. Deployments compare the
+/// two, so the object must belong to the stack.
 fn declared<'s, T: Object>(
     scope: &Scope<'s>,
     stack: &str,

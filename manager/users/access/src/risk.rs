@@ -38,7 +38,7 @@ const ROOT_CAPABILITIES: &[&str] = &[
 ];
 
 impl Exception {
-    /// The warning for an exception that does more than its name says.
+    /// Returns a warning if the exception does more than its name says.
     pub fn warning(&self) -> Option<String> {
         let is_root = match self {
             Exception::Bind { path, is_read_only } => is_root_path(Path::new(path), *is_read_only),

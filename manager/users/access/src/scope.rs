@@ -23,7 +23,7 @@ pub struct Scope<'s> {
     pub principal: &'s Principal,
 }
 
-/// The stack that an object with these annotations belongs to.
+/// Returns the stack that an object with these annotations belongs to.
 pub(crate) fn stack_in(annotations: Option<&Annotations>) -> Option<&str> {
     annotations?.labels.get(STACK).map(String::as_str).filter(|stack| !stack.is_empty())
 }
@@ -79,7 +79,7 @@ impl<'s> Scope<'s> {
             .ok_or_else(|| Refusal::NotFound { kind: T::KIND, id: id.to_owned() })
     }
 
-    /// The object with this ID, if the caller has the permission in its stack.
+    /// Returns the object with this ID, if the caller has the permission in its stack.
     pub(crate) fn object<T: Object>(
         &self,
         permission: Permission,
@@ -111,7 +111,8 @@ impl<'s> Scope<'s> {
         self.may(Permission::View, stack_of(payload)) || self.is_shared(Permission::View, payload)
     }
 
-    /// Also the networks that its services are on.
+    /// Returns whether the caller may see a network: one of a visible stack, the ingress network, a
+    /// shared one, or one that a visible service is on.
     pub(crate) fn sees_network(&self, network: &Network) -> bool {
         let sees = |stack| self.may(Permission::Discover, stack);
         let is_used = |id| {
@@ -153,7 +154,7 @@ impl<'s> Scope<'s> {
     }
 }
 
-/// The text with [`HIDDEN`] in place of some names.
+/// Replaces each word of the text for which `is_hidden` is true with [`HIDDEN`].
 pub(crate) fn without_words(text: &str, is_hidden: impl Fn(&str) -> bool) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c);
     let pieces = text.split_inclusive(is_separator).flat_map(|piece| {

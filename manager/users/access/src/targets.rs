@@ -24,7 +24,7 @@ const LISTED_MAX: usize = 5;
 /// The object of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
-    /// Its name, or the ID of one that does not exist; then what is done to it, where the method
+    /// The object's name, or its ID if it does not exist. What is done to it follows, if the method
     /// does not say so.
     pub object: String,
     pub stack: String,
@@ -193,7 +193,8 @@ fn stored<T: Object>(tables: &Tables, id_or_name: &str) -> Target {
     found.map_or_else(|| named(id_or_name), |object| annotated(object.annotations()))
 }
 
-/// The service of an update, with all that changes. `user` is `None` for root.
+/// Describes the target of a service update: the service, and all that changes. `user` is `None`
+/// for root.
 pub(crate) fn service_update(
     tables: &Tables,
     request: &swarmkit::UpdateServiceRequest,
@@ -246,7 +247,7 @@ fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
     task(tables, &call.task_id).with(&detail)
 }
 
-/// The names, and no values.
+/// Describes the target of a change of variables: the stack and their names, but no values.
 fn variables(request: &skep::SetVariablesRequest) -> Target {
     let names = request.values.keys().chain(&request.removed).map(String::as_str);
     stack(&request.stack).with(&Vec::from_iter(names).join(", "))

@@ -14,7 +14,7 @@ use skep_store::{By, Tables};
 
 use crate::{policy::Policy, scope::stack_of, spec::Checker};
 
-/// The blocked specs of a stack whose policy in `tables` has just replaced `old`.
+/// Computes the blocked specs of a stack whose policy in `tables` has just replaced `old`.
 pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
     let (checker, before) = (Checker::new(tables, &old.stack).with_names(), Policy::new(old));
     let services = tables.all::<Service>().filter(|service| {
@@ -43,7 +43,7 @@ pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
     BlockedSpecs { stack: old.stack.clone(), specs }
 }
 
-/// The stored entries, without the exceptions that the stack has again.
+/// Returns the stack's stored blocked specs, without the exceptions that it has been granted again.
 fn still_blocked(tables: &Tables, stack: &str) -> Vec<BlockedSpec> {
     let policy = Policy::of(tables, stack).unreadable_as_absent();
     let mut stored: BlockedSpecs = skep_records::get_readable(tables, &[stack]).unwrap_or_default();
@@ -54,7 +54,7 @@ fn still_blocked(tables: &Tables, stack: &str) -> Vec<BlockedSpec> {
     stored.specs
 }
 
-/// The withdrawn exceptions that the service's current spec needs.
+/// Returns the withdrawn exceptions that the service's current spec needs.
 pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
     let find = |spec| blocked::find(tables, &task_of(spec)).unreadable_as_absent();
     service.spec.as_ref().and_then(find).unwrap_or_default().exceptions

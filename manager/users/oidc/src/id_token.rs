@@ -49,7 +49,8 @@ pub(super) fn header(token: &str) -> Result<Header, Status> {
     Ok(header)
 }
 
-/// The provider for pipelines that a token claims to be from, and to be for this swarm.
+/// Finds the CI provider that matches the issuer and the audience that a token claims. The
+/// signature is not verified here.
 pub fn issuer_of(
     token: &str,
     providers: impl Iterator<Item = IdentityProvider>,

@@ -64,7 +64,7 @@ impl Published {
         self.client.post_form(url, form, provider, methods.unwrap_or_default()).await
     }
 
-    /// The keys as they are stored.
+    /// Converts the published keys to their stored form.
     pub fn known_keys(&self) -> ProviderKeys {
         let json =
             serde_json::to_string(&self.keys).ok().filter(|json| json.len() <= STORED_BYTES_MAX);
@@ -147,8 +147,8 @@ impl Providers {
         result
     }
 
-    /// The keys to use while the provider does not answer: this manager's or the stored ones,
-    /// whichever are newer.
+    /// Returns the keys to use while the provider does not answer: this manager's or the stored
+    /// ones, whichever are newer.
     pub(super) fn keys_for_outage(&self, provider: &IdentityProvider) -> Vec<Jwk> {
         let stored = provider.known_keys.clone().unwrap_or_default();
         match self.cached(provider, age(&stored).min(STALE_MAX)) {
@@ -160,7 +160,7 @@ impl Providers {
         }
     }
 
-    /// The keys that should replace those which are stored with the provider, if any.
+    /// Returns the keys that should replace those stored with the provider, if any.
     pub fn keys_to_store(&self, provider: &IdentityProvider) -> Option<ProviderKeys> {
         let stored = provider.known_keys.clone().unwrap_or_default();
         let newer = self.cached(provider, age(&stored).min(REFRESH_INTERVAL))?.known_keys();

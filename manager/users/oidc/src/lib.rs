@@ -62,7 +62,7 @@ impl Providers {
         }
     }
 
-    /// The provider's page for a sign-in.
+    /// Builds the URL of the provider's sign-in page.
     pub async fn sign_in_url(
         &self,
         provider: &IdentityProvider,

@@ -98,7 +98,7 @@ impl Worker for Cleanup {
     }
 }
 
-/// The nodes whose disks are too full, by ID.
+/// Returns the nodes whose image disks are too full, by ID.
 fn full_nodes(cleaner: &Cleaner) -> BTreeMap<String, FullNode> {
     let view = cleaner.store.view();
     let setting = ImageCleanup::of(&view);

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use super::wanted::Wanted;
 
-/// How long the wanted images are not read again. Reading them decodes the history of every stack.
+/// How long the list of wanted images is cached. Reading it decodes the history of every stack.
 const WANTED_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The nodes that this manager can call.

@@ -33,8 +33,9 @@ pub struct SwarmImagesService {
 }
 
 impl SwarmImagesService {
-    /// The gateway passes a call to a follower's own service if the leader does not know the
-    /// method. Such a leader would give tasks no tokens.
+    /// Rejects the call unless this manager is the leader. The gateway passes a call to a
+    /// follower's own service if the leader does not know the method. Such a leader would give
+    /// tasks no tokens.
     fn check_leader<T>(&self, request: &Request<T>) -> Result<(), Status> {
         if self.store.leads() {
             return Ok(());

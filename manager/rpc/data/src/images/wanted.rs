@@ -18,7 +18,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The images of all specs that run or can be rolled back to.
+    /// Collects the images of all specs that run or can be rolled back to.
     pub fn of(tables: &Tables) -> Result<Wanted, Refused> {
         let mut wanted = Wanted::default();
         skep_images::named::in_specs(tables)?.iter().for_each(|image| wanted.add(image));

@@ -18,7 +18,8 @@ struct ByVolume {
     node_id: String,
 }
 
-/// Only the kinds `volume` and `drill` have a volume and a slot. A drill has its service there.
+/// The metric labels of a backup status. Only the kinds `volume` and `drill` have a volume and a
+/// slot. A drill has its service in place of the volume.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByStatus {
     kind: String,

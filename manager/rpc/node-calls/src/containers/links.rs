@@ -146,7 +146,7 @@ impl Links {
         self.0.ended.subscribe()
     }
 
-    /// The numbers of linked nodes and of open calls.
+    /// Counts the linked nodes and the open calls.
     pub fn counts(&self) -> (usize, usize) {
         let links = self.0.links.lock();
         (links.len(), links.values().map(|link| CALLS_MAX - link.commands.capacity()).sum())

@@ -118,7 +118,8 @@ impl ContainersService {
     }
 }
 
-/// The node's frames up to its end. Anything else that stops them is an error.
+/// Streams the node's frames up to and including its end frame. Anything else that stops them is an
+/// error.
 fn output(call: OpenCall, host: String) -> Frames {
     let frames = stream::unfold(Some((call, host)), |open| async {
         let (mut call, host) = open?;

@@ -53,7 +53,7 @@ impl LogBroker {
         LogBroker { store, clock, term: watch::Sender::new(None) }
     }
 
-    /// How many clients are reading logs.
+    /// Returns how many clients are reading logs.
     pub fn subscription_count(&self) -> usize {
         self.term.borrow().as_ref().map_or(0, |term| term.subscription_count())
     }

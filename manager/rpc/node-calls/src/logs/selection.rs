@@ -166,7 +166,8 @@ pub fn presence(tables: &Tables, node: &NodeId) -> Presence {
     }
 }
 
-/// The logs of an old task on a removed node are gone for good, and do not count as missing.
+/// Returns whether this is an old task of a removed node. Its logs are gone for good, and do not
+/// count as missing.
 fn has_left_with_its_node(tables: &Tables, task: &Task) -> bool {
     task.desired_state > TaskState::Running as i32
         && !task.node_id.is_empty()

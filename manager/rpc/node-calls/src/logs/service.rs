@@ -289,7 +289,8 @@ impl Publishing {
         self.end(|sources| sources.lost(&node, how));
     }
 
-    /// The end of an earlier stream does not matter after a new announcement.
+    /// Ends the node's stream and applies `change`. The change is skipped if the subscription was
+    /// announced again since, because the end of an earlier stream no longer matters.
     fn end(&mut self, change: impl FnOnce(&mut Sources)) {
         self.ended = true;
         self.subscription.sources(|sources| {

@@ -33,7 +33,7 @@ pub enum Presence {
 /// The progress of a node in one subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
-    /// Not listening yet; given up at this time.
+    /// The node is not listening yet, and is given up at `until`.
     Awaited { until: Duration },
     /// Announced to the node. Given up at this time, if there is one: with `follow`, a node without
     /// logs stays silent.
@@ -97,7 +97,7 @@ impl Sources {
         self.unscheduled.insert(task);
     }
 
-    /// The task has a node now.
+    /// Records that the task now has a node.
     pub fn scheduled(&mut self, task: &TaskId) {
         self.unscheduled.remove(task);
     }
@@ -107,7 +107,8 @@ impl Sources {
         self.nodes.contains_key(node)
     }
 
-    /// The node started to listen. Returns how to announce the subscription, if at all.
+    /// Records that the node has started to listen. Returns how to announce the subscription, if at
+    /// all.
     pub fn listening(&mut self, node: &NodeId, now: Duration) -> Option<Announcement> {
         let announcement = match self.nodes.get(node)? {
             Source::Awaited { .. } => Announcement::First,
@@ -120,7 +121,7 @@ impl Sources {
         Some(announcement)
     }
 
-    /// The node publishes.
+    /// Records that the node has started to publish.
     pub fn publishing(&mut self, node: &NodeId) {
         if let Some(source @ (Source::Awaited { .. } | Source::Announced { .. })) =
             self.nodes.get_mut(node)
@@ -129,14 +130,14 @@ impl Sources {
         }
     }
 
-    /// The node has published everything; with `follow`, everything so far.
+    /// Records that the node has published everything, or with `follow`, everything so far.
     pub fn done(&mut self, node: &NodeId) {
         if let Some(source) = self.nodes.get_mut(node) {
             *source = if self.follow { Source::Announced { until: None } } else { Source::Done };
         }
     }
 
-    /// The node is lost. `how` continues "node X ".
+    /// Records that the node is lost. `how` continues the sentence "node X ".
     pub fn lost(&mut self, node: &NodeId, how: &str) {
         if self.nodes.get(node).is_some_and(|source| *source != Source::Done) {
             self.nodes.insert(*node, Source::Done);
@@ -162,7 +163,7 @@ impl Sources {
         }
     }
 
-    /// When [`expire`](Self::expire) has something to do next.
+    /// Returns when [`expire`](Self::expire) next has something to do.
     pub fn next_deadline(&self) -> Option<Duration> {
         let until = |source: &Source| match source {
             Source::Awaited { until } => Some(*until),
@@ -192,7 +193,8 @@ impl Sources {
         self.reannounced.insert(node, id)
     }
 
-    /// The node's id of the last announcement; `None` for the subscription's own id.
+    /// Returns the ID under which the subscription was last announced to the node, or `None` if
+    /// that was the subscription's own ID.
     pub fn id_for(&self, node: &NodeId) -> Option<Id> {
         self.reannounced.get(node).copied()
     }

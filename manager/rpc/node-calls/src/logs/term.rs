@@ -78,12 +78,12 @@ impl Subscription {
             || asked.contains(&message.stream)
     }
 
-    /// The announcement to a node, or its end.
+    /// Builds the message that announces the subscription to a node, or with `close`, ends it.
     fn announcement(&self, id: Id, close: bool) -> SubscriptionMessage {
         SubscriptionMessage { id: id.to_string(), close, ..self.opening.clone() }
     }
 
-    /// The subscription's id for this node.
+    /// Returns the ID under which this node knows the subscription.
     pub fn id_for(&self, node: &NodeId) -> Id {
         self.sources.lock().id_for(node).unwrap_or(self.id)
     }
@@ -138,8 +138,8 @@ impl Listener {
         self.wake.notify_one();
     }
 
-    /// The next message; `None` if another stream of the node took over, or the node was removed.
-    /// Safe to drop.
+    /// Waits for the next message. Returns `None` if another stream of the node took over, or the
+    /// node was removed. Safe to cancel.
     pub async fn next(&self) -> Option<SubscriptionMessage> {
         loop {
             {
@@ -197,7 +197,7 @@ impl Term {
         self.over.cancel();
     }
 
-    /// The time since the leadership began.
+    /// Returns the time since this manager became the leader.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
@@ -215,7 +215,7 @@ impl Term {
         lines.collect()
     }
 
-    /// How many subscriptions are open.
+    /// Returns how many subscriptions are open.
     pub fn subscription_count(&self) -> usize {
         self.registry.lock().subscriptions.len()
     }
@@ -290,7 +290,7 @@ impl Term {
         subscription.room.close();
     }
 
-    /// The open subscription with this id on the node.
+    /// Finds the open subscription that the node knows under this ID.
     pub fn subscription(&self, id: &Id, node: &NodeId) -> Option<Arc<Subscription>> {
         let registry = self.registry.lock();
         let own = registry.given.get(id).unwrap_or(id);
@@ -336,7 +336,7 @@ impl Term {
         listener
     }
 
-    /// The stream of a node that listened has ended.
+    /// Removes a node's listener after its stream has ended, unless a newer one has replaced it.
     pub fn unlisten(&self, node: &NodeId, listener: &Listener) {
         let mut registry = self.registry.lock();
         if registry.listeners.get(node).is_some_and(|held| held.number == listener.number) {

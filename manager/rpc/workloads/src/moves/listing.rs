@@ -25,7 +25,7 @@ use skep_store::{By, Tables};
 
 use super::service::MOVES_LISTED_MAX;
 
-/// The answer to a request.
+/// Lists the drains and the task moves that the request asks about.
 pub fn listing(tables: &Tables, request: &ListMovesRequest, now: SystemTime) -> ListMovesResponse {
     let asked: BTreeSet<&str> = request.node_ids.iter().map(String::as_str).collect();
     let services: BTreeSet<&str> = request.service_ids.iter().map(String::as_str).collect();
@@ -71,7 +71,7 @@ pub fn listing(tables: &Tables, request: &ListMovesRequest, now: SystemTime) -> 
     ListMovesResponse { nodes, moves, moves_total }
 }
 
-/// The fields that name a task.
+/// Builds a move with only the fields that identify the task.
 fn described(tables: &Tables, task: &Task) -> TaskMove {
     let node = tables.get_text::<Node>(&task.node_id);
     let service = tables.get_text::<Service>(&task.service_id);
@@ -86,8 +86,8 @@ fn described(tables: &Tables, task: &Task) -> TaskMove {
     }
 }
 
-/// The cluster volumes that the node still has after the end of their tasks. Each counts as a task
-/// that has not left, because a machine that is switched off now would keep the volume.
+/// Returns the cluster volumes that the node still has after their tasks have ended. Each counts as
+/// a task that has not left, because a machine that is switched off now would keep the volume.
 fn unmounting<'t>(tables: &'t Tables, node: &'t Node) -> impl Iterator<Item = &'t Arc<Volume>> {
     tables.all::<Volume>().filter(|volume| {
         let state = status_on(volume, &node.id).map(|status| status.state());

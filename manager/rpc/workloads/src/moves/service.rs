@@ -191,7 +191,7 @@ fn begin(tx: &mut Tx, id: &str, drain: &Drain) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// The services with these ids, or all of them.
+/// Resolves these service IDs. An empty list means all services.
 fn services(tables: &Tables, ids: &[String]) -> Result<Vec<ServiceId>, ControlError> {
     if ids.is_empty() {
         return Ok(tables.all::<Service>().filter_map(|s| s.id.parse().ok()).collect());
@@ -206,8 +206,8 @@ fn has_data_to_leave(service: &Service) -> bool {
     !is_global(service) && !is_job(service) && needs_local_data(service)
 }
 
-/// The services that were left alone: those of `asked` that are being updated, and those
-/// `with_data`.
+/// Explains which services were left alone: those of `asked` that are being updated or are sticky,
+/// and those `with_data`.
 fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<String> {
     let note = |ids: &[ServiceId], applies: &dyn Fn(&Service) -> bool, reason: &str| {
         let services = ids

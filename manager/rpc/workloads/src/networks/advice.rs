@@ -40,7 +40,8 @@ fn sentence(network: &NetworkUsage, ingress: Option<&str>) -> String {
     format!("network {name} has {free} free addresses (`skep network inspect --pretty {name}`)")
 }
 
-/// The full subnets, if a whole address family is full. A task needs an address of each family.
+/// Returns the subnets of each address family that has no free address left. A task needs an
+/// address of each family.
 fn full(network: &NetworkUsage) -> Vec<&str> {
     let is_v6 = |subnet: &&SubnetUsage| subnet.subnet.contains(':');
     let mut full = Vec::new();

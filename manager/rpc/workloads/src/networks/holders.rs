@@ -40,7 +40,7 @@ pub struct Use<'a> {
     pub nodes: u64,
 }
 
-/// The use of each of these networks.
+/// Collects the users and the held addresses of each of these networks, by network ID.
 pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a str, Use<'a>> {
     let mut uses: HashMap<&str, Use> =
         networks.iter().map(|network| (network.id.as_str(), of_network(network))).collect();
@@ -138,7 +138,7 @@ fn addresses(attachment: &NetworkAttachment) -> impl Iterator<Item = IpAddr> + '
     attachment.addresses.iter().filter_map(|text| cache::address(text))
 }
 
-/// The owner in the form of the API.
+/// Converts the holder of an address to its API message.
 pub fn told(tables: &Tables, address: IpAddr, holder: Holder) -> AddressHolder {
     let mut told = AddressHolder { address: address.to_string(), ..AddressHolder::default() };
     match holder {

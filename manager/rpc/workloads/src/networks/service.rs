@@ -82,8 +82,8 @@ impl Networks for NetworksService {
     }
 }
 
-/// The networks that are nearly full, and the nodes that wait for an address. Only the leader's
-/// allocator knows any.
+/// Reports the networks that are nearly full, and the nodes that wait for an address. Only the
+/// leader's allocator knows any.
 pub fn shortages(allocator: &AllocatorStatus, tables: &Tables) -> NetworkShortagesResponse {
     let networks = allocator.networks(tables);
     let full = networks.iter().filter(|network| network.is_nearly_full()).take(WARNINGS_MAX);
@@ -97,7 +97,7 @@ pub fn shortages(allocator: &AllocatorStatus, tables: &Tables) -> NetworkShortag
     }
 }
 
-/// The findings of an audit.
+/// Audits the allocations, and builds the response with the findings.
 pub(super) fn checked(tables: &Tables) -> NetworkCheckResponse {
     let findings = audit(tables);
     NetworkCheckResponse {
@@ -114,7 +114,7 @@ pub(super) fn checked(tables: &Tables) -> NetworkCheckResponse {
     }
 }
 
-/// The finding, with names in place of ids.
+/// Converts an audit finding to its API message, with names in place of IDs.
 fn told(tables: &Tables, finding: &Finding) -> NetworkFinding {
     let object_ids = finding.object_ids();
     NetworkFinding {

@@ -12,7 +12,7 @@ use super::holders::{Use, gather, told};
 
 /// Holders of addresses in one answer: some 200 KiB.
 const HOLDERS_TOLD_MAX: usize = 1_000;
-/// The usage of the networks that are asked about.
+/// Reports the usage of the requested networks, or of all if the request names none.
 pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResponse {
     let mut networks: Vec<&Network> = match request.network_ids.as_slice() {
         [] => tables.all::<Network>().map(|network| &**network).collect(),
@@ -53,7 +53,7 @@ fn name(network: &Network) -> String {
     network.name().unwrap_or_default().into_owned()
 }
 
-/// The usage of its subnets, and why it has none.
+/// Returns the usage of a network's subnets, or the reason why it has none.
 fn state(allocations: &mut AllocationView, network: &Network) -> (Vec<SubnetUsage>, String) {
     match allocations.network(network) {
         Ok(subnets) if subnets.is_empty() && !is_node_local(network) => {
@@ -70,8 +70,8 @@ fn state(allocations: &mut AllocationView, network: &Network) -> (Vec<SubnetUsag
     }
 }
 
-/// The VXLAN id of each subnet, 0 for one without. Networks have one for each subnet, or for each
-/// subnet of IPv4.
+/// Returns the VXLAN ID of each subnet, or 0 for one without. A network has either one for each
+/// subnet, or one for each IPv4 subnet.
 fn vxlan_ids(network: &Network, subnets: &[ipam::SubnetUsage]) -> Vec<u32> {
     let options = network.driver_state.as_ref().map(|driver| &driver.options);
     let listed =

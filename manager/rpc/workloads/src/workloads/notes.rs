@@ -152,7 +152,7 @@ fn autoscaling(policy: &AutoscalePolicy, spec: &ServiceSpec) -> String {
     )
 }
 
-/// Why the autoscaler leaves a service as it is for lack of data, if it does.
+/// Returns why the autoscaler leaves a service unchanged for lack of data, if it does.
 pub fn autoscale_hold(tables: &Tables, service: &Service) -> Option<String> {
     let spec = service.spec.as_ref().filter(|spec| autoscale::replicas(spec) > Some(0))?;
     labels::text(spec, labels::AUTOSCALE_MAX)?;

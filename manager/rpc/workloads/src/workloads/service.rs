@@ -227,7 +227,7 @@ impl Workloads for WorkloadsService {
     }
 }
 
-/// Why the newest task of a run has failed or waits, if any does.
+/// Returns the error of the newest task of a run that has failed or waits, if there is one.
 fn last_error(tables: &Tables, service_id: &str, iteration: u64) -> Option<String> {
     let tasks = tables.find::<Task>(By::Service(service_id.parse().ok()?));
     let of_run = tasks.filter(|task| task.job_iteration.is_some_and(|run| run.index == iteration));
@@ -235,7 +235,7 @@ fn last_error(tables: &Tables, service_id: &str, iteration: u64) -> Option<Strin
     errors.filter(|(_, error)| !error.is_empty()).max().map(|(_, error)| error.clone())
 }
 
-/// The selected services with a canary update; at least one.
+/// Returns the selected services that have a canary update. Fails if there is none.
 fn selected(
     tables: &Tables,
     selector: Option<CanarySelector>,

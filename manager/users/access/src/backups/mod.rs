@@ -40,7 +40,8 @@ impl Scope<'_> {
         self.volume_checker(permission, name)?.own_volume(name)
     }
 
-    /// The checker for the stack that the name of a volume is reserved for.
+    /// Requires `permission` in the stack that a volume's name is reserved for, and returns that
+    /// stack's checker.
     fn volume_checker<'c>(
         &'c self,
         permission: Permission,

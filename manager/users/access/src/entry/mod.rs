@@ -89,7 +89,8 @@ fn dump(tables: &Tables, task: &Task, command: &str) -> Result<(), Refusal> {
     )))
 }
 
-/// The label for the role decides what the container may do with a mounted Docker socket.
+/// Returns whether the task has the container that `spec` describes. The API role label counts too,
+/// because it decides what the container may do with a mounted Docker socket.
 fn has_same_container(spec: &ServiceSpec, task: &Task) -> bool {
     let [of_spec, of_task] = [&spec.annotations, &task.service_annotations]
         .map(|annotations| annotations.as_ref()?.labels.get(API_ROLE));

@@ -23,7 +23,7 @@ use crate::{
 /// The permission that a method requires, whatever the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Also without a credential.
+    /// Anybody may call the method, even without a credential.
     Anybody,
     /// Every user, also without a grant.
     User,
@@ -78,7 +78,7 @@ impl Decoded {
         }
     }
 
-    /// The object that the request concerns.
+    /// Returns the object that the request concerns.
     pub fn target(&self, tables: &Tables) -> Target {
         (self.target)(&*self.message, tables).unwrap_or_default()
     }
@@ -92,7 +92,7 @@ impl Decoded {
         )
     }
 
-    /// The request, if it has this type.
+    /// Returns the decoded request, if it has the type `Q`.
     pub fn get<Q: 'static>(&self) -> Option<&Q> {
         self.message.downcast_ref()
     }
@@ -137,7 +137,7 @@ impl Rule {
         Rule { need, decode: None, filter: None, decodes_only_first: false }
     }
 
-    /// The rule for this path.
+    /// Returns the rule for a method's path. A method without a rule is only for nodes.
     pub fn of(path: &str) -> Rule {
         table::RULES.get(path).copied().unwrap_or(Rule::new(Need::Node))
     }
@@ -150,7 +150,7 @@ impl Rule {
         Rule { decode: Some(|messages| only::<Q>(messages).map(Decoded::checked)), ..self }
     }
 
-    /// The request is a call to a container.
+    /// Makes the rule check the request as a call to a container, by its first frame.
     fn checks_call(self) -> Rule {
         self.checks::<ContainerFrame>().only_first()
     }
@@ -159,7 +159,8 @@ impl Rule {
         Rule { decodes_only_first: true, ..self }
     }
 
-    /// The request is a deployment in parts, which end with an empty one.
+    /// Makes the rule check the request as a deployment that arrives in parts, which end with an
+    /// empty one.
     fn checks_parts(self) -> Rule {
         let join = |messages: Vec<Bytes>| {
             let parts: Vec<DeploymentRequestPart> =

@@ -29,7 +29,8 @@ impl Names {
         self.claims.iter().any(|claim| claim.name == name)
     }
 
-    /// The length of the longest path that gets the requests of a new claim until now.
+    /// Returns the length of the longest claimed path that so far gets the requests of the `new`
+    /// claim.
     fn longest_above(&self, new: &Claim) -> Option<usize> {
         let above = self.claims.iter().filter(|claim| claim.covers(&new.name, &new.path));
         above.map(|claim| claim.path.len()).max()

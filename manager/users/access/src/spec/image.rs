@@ -17,7 +17,7 @@ const OFFICIAL: &str = "docker.io/library/";
 /// Fields of a login that an engine does not send to the registry.
 const IGNORED_FIELDS: [&str; 3] = ["serveraddress", "email", "auth"];
 
-/// The registry and the path of an image, in one spelling.
+/// Returns the registry and the path of an image, in a canonical form.
 pub(crate) fn repository(image: &str) -> Option<String> {
     let image = ImageReference::parse(image)?;
     Some(match image.registry() {
@@ -31,8 +31,8 @@ fn auth(container: &ContainerSpec) -> Option<&str> {
     auth.filter(|auth| !auth.is_empty())
 }
 
-/// The login in the header X-Registry-Auth, in one spelling. Clients also send it empty. What
-/// cannot be read counts as a login.
+/// Returns the login in an `X-Registry-Auth` header, in a canonical form. Clients also send empty
+/// ones, which give `None`. A header that cannot be parsed counts as a login.
 pub(crate) fn login(auth: &str) -> Option<BTreeMap<String, String>> {
     let json = BASE64_URL_SAFE_NO_PAD.decode(auth.trim_end_matches('=')).unwrap_or_default();
     let Ok(fields) = serde_json::from_slice::<BTreeMap<String, String>>(&json) else {

@@ -206,7 +206,8 @@ impl<'c> Checker<'c> {
         self.needs(Exception::SecretDriver(plugins::short(driver).to_owned()), "a secret driver")
     }
 
-    /// The driver also reads the name and the labels of the service.
+    /// Checks that the stack may use a secret and its driver. The driver also reads the name and
+    /// the labels of the service.
     fn secret(&self, id: &str) -> Checked {
         self.reference::<Secret>(id)?;
         let is_usable = |secret: &Secret| {
@@ -252,7 +253,7 @@ impl<'c> Checker<'c> {
         results.into_iter().filter_map(Result::err).collect()
     }
 
-    /// The object stays in the stack, and a new one has a name of the stack.
+    /// Checks that the object stays in the stack, and that a new one has a name of the stack.
     fn ownership(&self, old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
         if stack_in(new) != Some(self.stack) {
             return Err(Forbidden(format!("it must have the label {STACK}={}", bare(self.stack))));
@@ -265,7 +266,7 @@ impl<'c> Checker<'c> {
         Err(Forbidden(self.foreign_name("its name")))
     }
 
-    /// The annotations of a network, secret or config.
+    /// Checks the annotations of a network, secret or config.
     fn annotations(&self, old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
         self.ownership(old, new)?;
         labels::no_new_reserved(old, new)
@@ -327,7 +328,7 @@ impl<'c> Checker<'c> {
         self.refuse(self.reasons(kind, annotations, checked.err()))
     }
 
-    /// The reasons against the object that was checked last.
+    /// Collects the reasons for refusing the object that was checked last.
     fn reasons(
         &self,
         kind: Kind,
@@ -363,7 +364,8 @@ impl<'c> Checker<'c> {
         Err(Refusal::Denied(reasons.join("; ")))
     }
 
-    /// The command that adds the exceptions, as far as they can be pasted into a shell.
+    /// Suggests the command that adds the missing exceptions. Those that cannot be pasted into a
+    /// shell are left out.
     fn advice(&self, missing: &[Missing]) -> Option<String> {
         let words = missing.iter().map(|missing| missing.exception.to_string());
         let valid = words.filter(|word| word.parse::<Exception>().is_ok());

@@ -61,8 +61,8 @@ impl Checker<'_> {
         })
     }
 
-    /// The labels decide which backups of a volume are deleted, and can stop all its users. An
-    /// exception for using the volume allows neither.
+    /// Checks the backup labels of a spec. They decide which backups of a volume are deleted, and
+    /// can stop all its users. An exception for using the volume allows neither.
     fn backups(&self, spec: &ServiceSpec, container: &ContainerSpec) -> Checked {
         let Some(backups) = BackupPolicy::of_spec(spec) else { return Ok(()) };
         let selection = backups.select(spec.task.as_deref(), spec_name(spec), 1);

@@ -11,7 +11,7 @@ use skep_store::{By, Tables};
 use super::Checker;
 use crate::scope::stack_of;
 
-/// The stack that the name of a volume is reserved for, if that stack exists.
+/// Returns the stack that the name of a volume is reserved for, if that stack exists.
 pub(crate) fn stack_of_volume<'n>(tables: &Tables, name: &'n str) -> Option<&'n str> {
     if !is_valid_name(name) {
         return None;
@@ -38,7 +38,8 @@ impl Checker<'_> {
             && !self.has_longer_owner(&name.replace('-', "_"), &['_'])
     }
 
-    /// Why `what` is refused.
+    /// Formats the reason for refusing a name that does not belong to the stack. `what` is the
+    /// subject of the sentence.
     pub(super) fn foreign_name(&self, what: &str) -> String {
         format!(
             "{what} must begin with {}_, and not with the name of another stack",

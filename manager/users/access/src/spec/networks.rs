@@ -128,8 +128,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// The names that services of other stacks on this network can look up. A container asks all of
-    /// its networks, so the names on their other networks count too.
+    /// Returns the names that services of other stacks on this network can look up. A container
+    /// queries all of its networks, so the names on their other networks count too.
     fn names_of_others(&self, network_id: &str) -> BTreeSet<String> {
         let others_on = |id: &str| {
             let on = |id| self.tables.find::<Service>(By::ReferencedNetwork(id));

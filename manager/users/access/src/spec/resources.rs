@@ -17,7 +17,7 @@ use crate::policy::{Exception, Feature};
 const DEFAULT_NANO_CPUS_MAX: i64 = 4_000_000_000;
 const DEFAULT_MEMORY_BYTES_MAX: i64 = 8 << 30;
 
-/// The tasks that run at a time.
+/// Returns how many tasks of a spec may run at a time, or 0 for a global service.
 pub(crate) fn replicas(spec: &ServiceSpec) -> u64 {
     match spec.mode {
         Some(Mode::Replicated(mode)) => mode.replicas,

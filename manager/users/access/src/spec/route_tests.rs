@@ -9,7 +9,8 @@ use skep_store::{Store, solo::lead_alone};
 
 use super::Checker;
 
-/// The name begins with that of the stack. Labels are separated by `;`.
+/// Builds annotations from labels that are separated by `;`. The stack is the part of `name` before
+/// the first `_`.
 fn annotations(name: &str, labels: &str) -> Option<Annotations> {
     let stack = name.split_once('_').map(|(stack, _)| (STACK, stack));
     let pairs = labels.split(';').filter_map(|label| label.split_once('=')).chain(stack);

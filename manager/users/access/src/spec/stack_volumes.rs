@@ -38,7 +38,8 @@ impl Checker<'_> {
         self.own_volume(name)
     }
 
-    /// The tasks of a volume follow it to its node.
+    /// Checks that the stack may choose the node of a volume. That counts as placement, because the
+    /// volume's tasks follow it to its node.
     pub(crate) fn node_of_volume(&self, name: &str) -> Result<(), Refusal> {
         let checked = self.needs_feature(true, Feature::Placement, "choosing a node");
         self.named(Kind::Volume, name, checked)
@@ -63,7 +64,8 @@ impl Checker<'_> {
         if name.is_empty() { Ok(()) } else { self.own_volume(name).map(drop) }
     }
 
-    /// The answer tells who uses these names on the nodes.
+    /// Checks that the stack may use the volume and network names in the request. The response
+    /// reveals who uses these names on the nodes.
     pub(crate) fn obstacles(&self, request: &ListStackObstaclesRequest) -> Result<(), Refusal> {
         for name in &request.volume_names {
             self.named(Kind::Volume, name, self.volume(name))?;

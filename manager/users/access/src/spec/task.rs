@@ -19,7 +19,7 @@ impl Checker<'_> {
         self.service(Some(&spec), &spec)
     }
 
-    /// The exceptions that the stack lacks for this task.
+    /// Returns the exceptions that this task needs and the stack lacks.
     pub(crate) fn missing_for_task(&self, task: &Task) -> Vec<Exception> {
         let spec = effective_spec(task);
         self.service_fields(Some(&spec), &spec);

@@ -73,8 +73,8 @@ pub fn explain(tables: &Tables, subject: &Subject, now: SystemTime) -> ExplainRe
     }
 }
 
-/// Those that look for a node first, then those that ended badly, those under way, and those that
-/// run or are done.
+/// Returns the sort key of a task. Tasks that wait for a node come first, then failed or rejected
+/// ones, then starting ones, and last those that run or are done.
 fn urgency(task: &Task) -> u8 {
     match state(task) {
         state if state <= TaskState::Pending as i32 => 0,
@@ -90,7 +90,8 @@ struct Explained<'a> {
     now: SystemTime,
     state: SchedulerState,
     placements: Vec<PlacementExplanation>,
-    /// Where in `placements` tasks of a group with this node, or without one, are explained.
+    /// The index in `placements` of the explanation for the tasks of a group, by the node that they
+    /// require, if any.
     seen: HashMap<(GroupKey, Option<NodeIndex>), u32>,
     /// Advice for tasks that wait for addresses, by their networks. Cached, because it reads every
     /// task.
@@ -149,7 +150,8 @@ impl Explained<'_> {
         }
     }
 
-    /// Where the nodes' answers to this task stand, if it looks for a node.
+    /// Returns the index in `placements` of the explanation for a task that waits for a node, and
+    /// adds the explanation if it is new.
     fn placement(&mut self, task: &Task) -> Option<u32> {
         // Hints about other nodes would mislead for a task that is pinned, unless its new spec is
         // the obstacle.

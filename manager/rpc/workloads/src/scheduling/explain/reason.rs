@@ -187,15 +187,15 @@ fn lost_node(tables: &Tables, task: &Task, state: TaskState) -> Option<Reason> {
     None
 }
 
-/// How long the task's service waits for a node that is down.
+/// Returns how long the task's service waits for `node`, if that node is down.
 fn waited_for(tables: &Tables, task: &Task, node: &Node) -> Option<std::time::Duration> {
     let down = is_down(node);
     let service = tables.get_text::<Service>(&task.service_id).filter(|_| down)?;
     ServiceSettings::of_service(service).lost_after.get()
 }
 
-/// The network in which the node of this task has no address, if that can be why the task does not
-/// run.
+/// Returns the network in which the task's node has no address, if that can be why the task does
+/// not run.
 pub fn network_without_address<'t>(tables: &Tables, task: &'t Task) -> Option<&'t Network> {
     let state = task::state(task);
     let starts = (TaskState::Assigned as i32..TaskState::Running as i32).contains(&state);
@@ -248,7 +248,7 @@ fn ended(subject: &str, state: TaskState, err: &str) -> Reason {
     Reason::with(text, hint)
 }
 
-/// Why an ended task is not replaced; `None` if it simply completed.
+/// Explains why an ended task is not replaced. Returns `None` if it simply completed.
 fn not_replaced(service: &Service, why: NoRestartReason) -> Option<Reason> {
     let why = match why {
         NoRestartReason::Done => return None,
@@ -265,7 +265,7 @@ fn not_replaced(service: &Service, why: NoRestartReason) -> Option<Reason> {
     Some(Reason::with(why, format!("to start it again, run `{}`", restart_command(service))))
 }
 
-/// The command that starts the tasks of a service again.
+/// Returns the command that starts the tasks of a service again.
 pub fn restart_command(service: &Service) -> String {
     let command = if is_scheduled(service) { "run" } else { "update --force" };
     format!("skep service {command} {}", names::service(service))

@@ -34,7 +34,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The service, if it still exists.
+    /// Returns the service to explain, or that of the task, if it still exists.
     pub fn service<'a>(&self, tables: &'a Tables) -> Option<&'a Arc<Service>> {
         match self {
             Subject::Service(id) => tables.get::<Service>(id),
@@ -42,7 +42,7 @@ impl Subject {
         }
     }
 
-    /// The tasks.
+    /// Returns the tasks to explain.
     pub fn tasks<'a>(&self, tables: &'a Tables) -> Vec<&'a Arc<Task>> {
         match self {
             Subject::Task(id) => tables.get::<Task>(id).into_iter().collect(),

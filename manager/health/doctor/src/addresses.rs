@@ -29,7 +29,8 @@ fn finding(name: &str, machine: Object, address: &LostAddress) -> Finding {
     Finding { remedy, ..Finding::problem(Id::AddressLost, title, what) }.objects([machine])
 }
 
-/// The address that a manager has lost. One that cannot be asked reports it like a worker.
+/// Returns the address that a manager has lost. A manager that cannot be asked reports it like a
+/// worker.
 pub(super) fn of_manager<'a>(
     facts: &Facts<'a>,
     manager: &'a DiagnosisManager,
@@ -40,7 +41,7 @@ pub(super) fn of_manager<'a>(
     }
 }
 
-/// The address that the machine of this node has lost.
+/// Returns the address that the machine of this node has lost.
 pub(super) fn of_node<'a>(facts: &Facts<'a>, node: &Node) -> Option<&'a LostAddress> {
     match manager_on(facts, node) {
         Some(manager) => of_manager(facts, manager),
@@ -52,7 +53,7 @@ fn sampled<'a>(facts: &Facts<'a>, node: &Node) -> Option<&'a LostAddress> {
     facts.samples?.of_node(node)?.lost_address.as_ref()
 }
 
-/// The manager on the machine of this node.
+/// Finds the manager on the machine of this node.
 pub(super) fn manager_on<'a>(facts: &Facts<'a>, node: &Node) -> Option<&'a DiagnosisManager> {
     let ids = [Some(node.id.as_str()), partner_id(node)];
     facts.managers.iter().find(|manager| ids.contains(&Some(manager.node_id.as_str())))
@@ -104,7 +105,7 @@ mod tests {
         Node { status, ..engine(name) }
     }
 
-    /// The manager `a`, and its engine, which is down.
+    /// Builds the nodes of the manager `a` and of its engine, which is down.
     fn pair() -> [Node; 2] {
         let (mut daemon, mut engine) = (engine("a"), down("engine"));
         labels_mut(&mut daemon).insert(ENGINE_LABEL.into(), engine.id.clone());
@@ -112,7 +113,7 @@ mod tests {
         [daemon, engine]
     }
 
-    /// The commands that the checks about machines offer.
+    /// Runs the checks about machines, and returns the commands that they offer.
     async fn commands(
         managers: &[DiagnosisManager],
         stored_nodes: impl IntoIterator<Item = Node>,

@@ -106,7 +106,8 @@ fn not_valid_yet(nodes: &[&Validity<'_>], now: SystemTime) -> Finding {
         .objects(nodes.iter().map(|node| Object::new(ObjectKind::Node, node.node_id, node.name)))
 }
 
-/// The root certificate: nothing lives longer, and all managers must have the same.
+/// Checks the root certificate. No other certificate can outlive it, and all managers must have the
+/// same.
 pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::RootCertificate;
     let Some(cluster) = facts.cluster() else { return Vec::new() };

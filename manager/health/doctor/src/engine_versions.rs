@@ -17,7 +17,8 @@ pub fn known_faults(facts: &Facts<'_>) -> Vec<Finding> {
     [encrypted_overlays(tables), unauthorized_pulls(tables)].into_iter().flatten().collect()
 }
 
-/// These releases number their IPsec tunnels differently from all others.
+/// Returns whether the node's engine is one of the releases that number their IPsec tunnels
+/// differently from all others.
 fn has_other_ipsec(node: &Node) -> bool {
     matches!(
         engine_release(node),

@@ -11,7 +11,7 @@ use skep_work::Activity;
 
 use super::{Facts, name, objects};
 
-/// The risk of an activity's advice.
+/// Returns the risk of following the advice for a failing activity.
 fn risk(activity: Activity) -> Risk {
     use Activity::*;
     match activity {

@@ -35,7 +35,7 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// notifications, somebody knows within two minutes.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// How a service is doing. It reads all tasks of the service.
+/// Computes the health of a service. This reads all of its tasks.
 pub fn service_health(tables: &Tables, service: &Service, now: SystemTime) -> ServiceHealth {
     let tasks = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
     let alive = tasks.map(|task| &**task).filter(|task| is_alive(task)).collect();
@@ -47,7 +47,7 @@ pub fn service_health(tables: &Tables, service: &Service, now: SystemTime) -> Se
     ServiceHealth { level: level.into(), summary: summary.to_owned(), ..subject.counts }
 }
 
-/// The health with only its numbers.
+/// Returns the health of a service with only its task counts filled in.
 pub fn counts(tables: &Tables, service: &Service) -> ServiceHealth {
     let status = service_status(tables, &service.id);
     ServiceHealth {
@@ -85,7 +85,7 @@ impl Subject<'_> {
         }
     }
 
-    /// Why tasks are missing, unless they are just starting.
+    /// Returns why tasks are missing, unless they are just starting.
     fn missing_tasks(&self) -> Option<&'static str> {
         let is_short = shortfall(self.tables, self.service, self.now).is_some();
         if !is_short && !is_job(self.service) || labels::has(self.service, labels::RUN) {
@@ -114,8 +114,8 @@ impl Subject<'_> {
         }
     }
 
-    /// For how long the task's slot has tried to start a task. The pause between two regular runs
-    /// does not count.
+    /// Returns how long the task's slot has been trying to start a task. The pause between two
+    /// regular runs does not count.
     fn starting_for(&self, task: &Task) -> Duration {
         if state(task) >= TaskState::Running as i32 {
             return Duration::ZERO;
@@ -125,8 +125,8 @@ impl Subject<'_> {
         self.since(starting_since(task)).saturating_sub(pause)
     }
 
-    /// For how long no task has run; `None` if one does, and during the first start of a service,
-    /// for which no visitor waits yet.
+    /// Returns for how long no task has run. Returns `None` if one runs, and during the first start
+    /// of a service, for which no visitor waits yet.
     fn outage(&self) -> Option<Duration> {
         let Subject { tables, service, now, .. } = *self;
         let service_age = self.age(service.meta.and_then(|meta| meta.created_at));

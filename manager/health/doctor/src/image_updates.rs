@@ -13,7 +13,8 @@ use skep_records::image_updates::{
 
 use super::{Facts, LISTED_MAX, backups::age, health_with_sites, objects};
 
-/// The status of a service with a window, in a few words; empty for other services.
+/// Summarizes the update status of a service with an update window in a few words. Empty for other
+/// services.
 pub fn summary(applications: &Applications<'_>, service: &Service, now: i64) -> String {
     if !has_window(service) {
         return String::new();
@@ -35,8 +36,8 @@ pub fn summary(applications: &Applications<'_>, service: &Service, now: i64) -> 
     }
 }
 
-/// The services whose tag has a new digest, and those whose window cannot know. Only a window that
-/// does not do its work is a warning.
+/// Reports the services whose tag has a new digest, and those with an update window that cannot
+/// check for one. Only a window that does not do its work is a warning.
 pub fn outdated(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let (applications, now) = (Applications::new(tables), skep_https::seconds(facts.now));
@@ -128,7 +129,7 @@ fn offer_update(finding: Finding, applications: &Applications<'_>, service: &Ser
     finding.advice(risk, "To apply it anyway:").actions([update.on(objects::service(service))])
 }
 
-/// The updates that have failed without a rollback, while a service still has their image.
+/// Reports the updates that have failed without a rollback, while a service still has their image.
 pub fn stopped(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let mut stopped = updates(tables);

@@ -159,7 +159,7 @@ pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// The first problem, in words that stay the same while it lasts.
+/// Describes the first problem, in words that stay the same while it lasts.
 pub fn first_problem(facts: &Facts<'_>) -> Option<String> {
     let problem = findings(facts).into_iter().find(Finding::is_problem)?;
     let title = problem.title.as_str();
@@ -170,7 +170,7 @@ pub fn first_problem(facts: &Facts<'_>) -> Option<String> {
 }
 
 impl<'a> Facts<'a> {
-    /// The managers that have sent a report.
+    /// Returns the managers that have sent a report, each with its report.
     fn reports(&self) -> impl Iterator<Item = (&'a DiagnosisManager, &'a DiagnosisReport)> {
         self.managers.iter().filter_map(|manager| Some((manager, manager.report.as_ref()?)))
     }
@@ -185,7 +185,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// The name of a manager in findings.
+/// Returns the name of a manager in findings.
 fn name(manager: &DiagnosisManager) -> &str {
     let names = [&manager.hostname, &manager.node_id];
     names.into_iter().find(|name| !name.is_empty()).map_or("this machine", String::as_str)

@@ -20,13 +20,13 @@ fn answers(manager: &DiagnosisManager) -> bool {
     manager.report.is_some() || manager.unsupported
 }
 
-/// The group as its leader sees it, if a leader has sent a report.
+/// Returns the raft group as its leader sees it, if a leader has sent a report.
 fn leader_view<'a>(facts: &Facts<'a>) -> Option<&'a GetRaftStatusResponse> {
     let rafts = facts.reports().filter_map(|(_, report)| report.raft.as_ref());
     rafts.filter(|raft| raft.serving_writes).max_by_key(|raft| raft.term)
 }
 
-/// The leader's view of a manager, if the leader cannot count on it.
+/// Returns the leader's view of a manager, if the leader considers it unreachable.
 fn lost_to_leader<'a>(facts: &Facts<'a>, manager: &DiagnosisManager) -> Option<&'a RaftPeer> {
     leader_view(facts)?
         .members
@@ -44,7 +44,7 @@ fn works(facts: &Facts<'_>, manager: &DiagnosisManager) -> bool {
     answers(manager) && !hangs && lost_to_leader(facts, manager).is_none()
 }
 
-/// The managers that vote, by the report that knows the newest state of the group.
+/// Returns the voting managers, according to the report with the newest state of the group.
 fn voters<'a>(facts: &Facts<'a>) -> Vec<&'a DiagnosisManager> {
     let rafts = facts.reports().filter_map(|(_, report)| report.raft.as_ref());
     let newest = rafts.max_by_key(|raft| raft.commit_index);

@@ -13,7 +13,7 @@ use skep_store::{Object as _, Tables};
 
 use super::{Facts, LISTED_MAX, objects};
 
-/// The conflicts that neither stack has an exception for.
+/// Reports the DNS name conflicts that neither stack has an exception for.
 pub fn name_conflicts(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let unexpected = conflicts(tables).into_iter().filter(|conflict| {

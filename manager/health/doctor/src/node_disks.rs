@@ -93,7 +93,7 @@ pub fn cleanup(facts: &Facts<'_>) -> Vec<Finding> {
     (has_engine && is_unset).then(finding).into_iter().collect()
 }
 
-/// The containers whose logs are not rotated, and have become large.
+/// Reports the containers whose logs are not rotated, and have become large.
 pub fn large_logs(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let finding = |node: &Node, log: &LargeLog| {

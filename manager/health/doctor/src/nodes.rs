@@ -106,7 +106,8 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// The managers on these machines answer, so none of them is gone.
+/// Reports nodes whose Docker Engine is not connected. The managers on these machines answer, so
+/// none of the machines is gone.
 fn disconnected_engines(facts: &Facts<'_>, nodes: &[&Node]) -> Option<Finding> {
     if nodes.is_empty() {
         return None;

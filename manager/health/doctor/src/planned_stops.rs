@@ -30,14 +30,14 @@ pub fn is_on_time(operation: &VolumeOperation, now: i64) -> bool {
         && operation.max_downtime.is_none_or(|limit| passed <= limit.seconds)
 }
 
-/// The operations that have stopped tasks as planned.
+/// Returns the volume operations that have stopped tasks as planned.
 pub fn all(tables: &Tables, now: SystemTime) -> Vec<VolumeOperation> {
     let mut all = operations(tables);
     all.retain(|operation| is_on_time(operation, skep_https::seconds(now)));
     all
 }
 
-/// How many tasks of the service these operations have stopped.
+/// Counts the tasks of the service that these operations have stopped.
 pub fn stopped_tasks(tables: &Tables, service: &Service, stops: &[VolumeOperation]) -> u64 {
     let is_stopped_by = |task: &Task, operation: &VolumeOperation| {
         let nodes = [operation.node_id.as_str(), operation.to_node_id.as_str()];

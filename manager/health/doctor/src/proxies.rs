@@ -99,7 +99,8 @@ pub fn shared_addresses(facts: &Facts<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
-/// The services whose allowed addresses or trusted proxies include the address.
+/// Returns the names of the services whose allowed addresses or trusted proxies include the
+/// address.
 fn trusting_services<'t>(tables: &'t Tables, address: &str) -> Vec<&'t str> {
     let Some(address) = proxy::network(address) else { return Vec::new() };
     let trusts = |service: &&Service| {
@@ -135,7 +136,8 @@ fn advice(tables: &Tables, shared: &SharedAddress) -> String {
     format!("{remedy}. See docs/guides/https.md.")
 }
 
-/// Only a note, because Traefik may have the certificate from another file.
+/// Reports routers with TLS for which Skep has no certificate. This is only a note, because Traefik
+/// may have the certificate from another file.
 pub fn routers(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let mut groups = BTreeMap::<&str, (&Service, Vec<String>)>::new();

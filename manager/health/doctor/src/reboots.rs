@@ -18,7 +18,8 @@ use super::{Facts, nodes::shown, objects};
 /// A round that has failed is shown for this long.
 const FAILURE_SECONDS: i64 = 3 * 24 * 3600;
 
-/// The machines that ask for a reboot, and those that run a replaced `skepd`.
+/// Reports the machines that need a reboot, and those whose running `skepd` is not the installed
+/// one.
 pub fn needed(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let having = |has: fn(&MachineReport) -> bool| {
@@ -76,7 +77,7 @@ fn need(tables: &Tables, nodes: &[&Node], (id, title): (Id, Title), what: &str) 
     )
 }
 
-/// The machines that are stopped, and a round that runs or has failed.
+/// Reports the machines that are stopped, and a round of reboots that is running or has failed.
 pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let mut found = Vec::new();

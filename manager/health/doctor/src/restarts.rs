@@ -22,7 +22,7 @@ const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 
 /// The failures of a service that keeps restarting.
 pub struct RepeatedFailures<'t> {
-    /// How many were within [`FAILURE_WINDOW`].
+    /// How many of the failures were within [`FAILURE_WINDOW`].
     recent: usize,
     /// The last task that has failed, unless the history has deleted it.
     last: Option<&'t Task>,

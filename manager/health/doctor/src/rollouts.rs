@@ -72,7 +72,7 @@ pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
-/// The error of a new task for which an old one waits.
+/// Returns the error of a new task that holds up an update, while the old task waits for it.
 pub fn update_obstacle<'t>(tables: &'t Tables, service: &Service) -> Option<&'t String> {
     let phase = UpdatePhase::of(service);
     if phase == UpdatePhase::None || phase.has_failed() {

@@ -7,7 +7,7 @@ use skep_diagnosis::{Action, Finding, Remedy, Risk, split_at_command};
 
 const COMMANDS_MAX: usize = 2;
 
-/// The advice and its first commands, each up to the first step with a risk.
+/// Formats a finding's advice and its first commands, each up to the first step with a risk.
 pub fn of(finding: &Finding) -> String {
     let Remedy { text, safe_text, actions } = &finding.remedy;
     let offered = actions.iter().take(COMMANDS_MAX).take_while(|action| action.risk == Risk::None);

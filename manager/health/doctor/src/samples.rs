@@ -80,7 +80,7 @@ pub fn report(manager: &mut DiagnosisManager) -> &mut DiagnosisReport {
     manager.report.as_mut().unwrap()
 }
 
-/// The node of a Docker Engine.
+/// Builds the node of a Docker Engine.
 pub fn engine(name: &str) -> Node {
     let engine = EngineDescription { engine_version: "27.5.1".into(), ..Default::default() };
     Node {

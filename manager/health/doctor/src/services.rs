@@ -114,8 +114,8 @@ fn on_frozen_engine(facts: &Facts<'_>, service: &Service) -> Option<Finding> {
     )
 }
 
-/// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no
-/// such number. Tasks that are stopped as planned are not missing.
+/// Returns how many tasks of a service run and how many should, if tasks are missing. Jobs end, so
+/// they have no such number. Tasks that are stopped as planned are not missing.
 pub fn shortfall<'a>(
     tables: &Tables,
     service: &'a Service,
@@ -135,8 +135,9 @@ pub fn shortfall<'a>(
     (is_short(running) && is_short(running + stopped())).then_some((running, wanted, service))
 }
 
-/// The slots whose task has done its work: it has exited with code 0, and waits for its next run or
-/// has none. A server that does the same is missing, and is told by its ports or its long run.
+/// Counts the slots whose task has done its work: it has exited with code 0, and waits for its next
+/// run or has none. A server that does the same counts as missing, and is recognized by its ports
+/// or its long run time.
 pub fn finished_slots(tables: &Tables, service: &Service, now: SystemTime) -> u64 {
     let tasks = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
     let mut slots = BTreeMap::<(u64, &str), Vec<&Task>>::new();
@@ -161,7 +162,7 @@ pub fn finished_slots(tables: &Tables, service: &Service, now: SystemTime) -> u6
     if has_visitors { 0 } else { slots.values().filter(|tasks| is_finished(tasks)).count() as u64 }
 }
 
-/// The first task that does not run.
+/// Returns the first explained task that is not running.
 fn waiting(explained: &ExplainResponse) -> Option<&TaskExplanation> {
     explained.tasks.iter().find(|task| task.state() != TaskState::Running)
 }

@@ -32,7 +32,8 @@ use crate::{
 /// Nodes report only failures, and only those that they have confirmed. That takes up to this long.
 const REPORT_DELAY: Duration = Duration::from_secs(35);
 
-/// How each service is doing, with its sites. `None` without the stored objects.
+/// Computes the health of each service, including its sites. Returns `None` if the stored objects
+/// are not available.
 pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     let (tables, now) = (facts.tables?, skep_https::seconds(facts.now));
     let plan = planned(tables, now);
@@ -82,7 +83,8 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     Some(all.collect())
 }
 
-/// The entries of the service's label, and then the names of its own Traefik routers.
+/// Returns the routes of a service: the entries of `skep.https`, and then the names of its own
+/// Traefik routers.
 fn claims(service: &Service) -> Vec<Claim> {
     let Some(spec) = &service.spec else { return Vec::new() };
     let mut claims = Vec::from_iter(https::sites(spec).into_iter().map(Claim::from));

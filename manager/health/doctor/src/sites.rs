@@ -21,7 +21,8 @@ use super::{Facts, LISTED_MAX, actions, objects};
 /// A failure, and the node that reports it.
 pub type Reported<'a> = (&'a Node, &'a SiteFailure);
 
-/// For each service, at most one finding about its answers and one about its certificates.
+/// Reports failing sites. Each service gets at most one finding about its responses and one about
+/// its certificates.
 pub fn sites(facts: &Facts<'_>) -> Vec<Finding> {
     let (Some(tables), Some(samples)) = (facts.tables, facts.samples) else { return Vec::new() };
     let mut reports = tables.all::<Node>().filter_map(|node| samples.of_node(node));
@@ -58,7 +59,7 @@ pub fn current_failures<'a>(
         .collect()
 }
 
-/// The corrected label, if the service's image exposes another port than the default one.
+/// Suggests a corrected label if the service's image exposes another port than the default one.
 fn port_advice(tables: &Tables, samples: &Samples, service: &Service) -> Option<String> {
     let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
     let exposed =

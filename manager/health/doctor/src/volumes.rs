@@ -203,7 +203,8 @@ fn missing(volume: &LocalVolume) -> Option<Finding> {
     })
 }
 
-/// The backup of a job is overdue when two due times have passed since the last good run.
+/// Checks the backup that a job makes of a volume. It is overdue when two due times have passed
+/// since the last good run.
 fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
     let LocalVolume { name, hostname, last_backup_at, .. } = volume;
     let services = volume.backup_names.iter().filter_map(|name| service(tables, name));

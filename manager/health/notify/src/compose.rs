@@ -18,7 +18,7 @@ use crate::{
     text::cut,
 };
 
-/// For the beginning and the end of a warning.
+/// How long the beginning or the end of a warning waits before it is reported.
 pub const WARNING_DELAY: Duration = Duration::from_secs(5 * 60);
 pub const TEXT_BYTES_MAX: usize = 400;
 /// The items that a message lists as begun, and as ended.
@@ -36,8 +36,8 @@ pub struct Composed {
     pub reported: Vec<Item>,
 }
 
-/// The next message, if one is due. `composed_at` is the check of the receiver's last message,
-/// `now` is in Unix seconds, and `name_of` gives the name of an object.
+/// Composes the next message, if one is due. `composed_at` is the time of the check that led to the
+/// receiver's last message, `now` is in Unix seconds, and `name_of` gives the name of an object.
 pub fn compose(
     receiver: &Receiver,
     history: &History,
@@ -98,19 +98,19 @@ pub fn compose(
     Some(Composed { message, reported })
 }
 
-/// The worst comes first, and a machine before the services that it takes with it. What is over
-/// comes after the present problems.
+/// Returns the sort key of an item. The worst comes first, and a machine before the services that
+/// fail with it. Problems that are over come after the present ones.
 pub fn rank(item: &Item) -> (bool, bool, bool, bool) {
     let is_over = item.happened_at != 0 && item.ended_at != 0;
     (!item.is_problem, is_over, !item.is_down, topic(item) != Topic::Machine)
 }
 
-/// The reported items that can end.
+/// Returns the items reported to a receiver that can end, as opposed to past events.
 pub fn findings(receiver: &Receiver) -> impl Iterator<Item = &Item> {
     receiver.reported.iter().filter(|item| item.happened_at == 0)
 }
 
-/// The item with only the selected objects, and their names as its subject.
+/// Narrows the item to the selected objects, with their names as its subject.
 pub fn narrowed(
     item: &Item,
     is_selected: impl Fn(&Key) -> bool,
@@ -128,7 +128,7 @@ fn subject_of(item: &Item, name_of: &dyn Fn(&str) -> String) -> String {
     cut(&shortened(&names), TEXT_BYTES_MAX)
 }
 
-/// The news that a message would have now; empty if none of it is due.
+/// Returns the new items that a message would have now, or none if none of them is due.
 fn due_news(receiver: &Receiver, history: &History, now: i64) -> Vec<Item> {
     let mut all = news(receiver, history, now);
     let causes = Causes::new(&receiver.reported, history);
@@ -166,7 +166,7 @@ fn beginning(new: &Item, receiver: &Receiver) -> i64 {
     earlier.fold(new.began_at, i64::min)
 }
 
-/// The reported failures that a check may still have.
+/// Returns the reported failures that must be remembered, because a check may still contain them.
 fn remembered_failures(receiver: &Receiver, history: &History, now: i64) -> Vec<Item> {
     let is_needed = |item: &&Item| {
         now.abs_diff(item.happened_at) < FAILURE_MEMORY_SECONDS

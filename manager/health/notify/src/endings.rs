@@ -5,7 +5,7 @@
 
 use skep_diagnosis::Id;
 
-/// The sentence for the end of a finding of this kind.
+/// Returns the sentence that announces the end of a finding of this kind.
 pub fn ending(kind: Id) -> String {
     let text = match kind {
         Id::AddressLost => "the address is no longer missing",

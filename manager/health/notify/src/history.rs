@@ -16,7 +16,8 @@ use crate::{
     past_outages::PastOutages,
 };
 
-/// With the interval of checks, a problem is reported within 30 s.
+/// How long a problem must last before it is reported. Together with the interval of checks, it is
+/// reported within 30 s.
 pub const PROBLEM_DELAY: Duration = Duration::from_secs(20);
 /// A task of a crash loop that runs for two checks does not interrupt the outage.
 const INTERRUPTION_TIMEOUT: Duration = Duration::from_secs(12);
@@ -30,7 +31,8 @@ const FLAPPING_RETURNS_MIN: u32 = 2;
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// A daemon that has restarted needs three attempts, a minute apart, to report a failing backup.
 const BACKUP_END_DELAY: Duration = Duration::from_secs(5 * 60);
-/// When a service runs again, the nodes need up to 35 s to report the requests that still fail.
+/// How long failing requests must be absent after an outage to count as ended. When a service runs
+/// again, the nodes need up to 35 s to report the requests that still fail.
 const REQUESTS_END_DELAY: Duration = Duration::from_secs(60);
 
 /// The result of one check of the swarm.
@@ -52,8 +54,8 @@ pub struct Check {
     pub restarted_services: BTreeSet<String>,
 }
 
-/// When a finding began that a check has first found at this time. Nodes confirm the failure of a
-/// site before they report it.
+/// Returns when a finding began that a check first found at `found_at`. A site's failure began
+/// earlier, because nodes confirm it before they report it.
 pub fn beginning(item: &Item, found_at: Instant) -> Instant {
     let delay = if kind(item) == Id::SiteDown { SITE_CONFIRMATION_DELAY } else { Duration::ZERO };
     found_at.checked_sub(delay).unwrap_or(found_at)
@@ -119,7 +121,8 @@ impl History {
         (self.check, self.now) = (check, now);
     }
 
-    /// Also returns whether the finding had ended.
+    /// Records that a check has found `key`. Returns its sighting, and whether the finding had
+    /// ended before.
     fn see(&mut self, key: Key, began_at: Instant, now: Instant) -> (&mut Sighting, bool) {
         let first =
             Sighting { began_at, at: now, returns: 0, has_returned: false, confirmed_at: None };
@@ -132,8 +135,8 @@ impl History {
         (sighting, is_return)
     }
 
-    /// The outages of the last check that `check` lacks only because a task of a crash loop runs
-    /// for a moment.
+    /// Returns the outages of the last check that `check` lacks only because a task in a crash loop
+    /// runs for a moment.
     fn interrupted_outages(&self, check: &Check, now: Instant) -> Vec<Item> {
         let problems = check.items.iter().filter(|item| item.is_problem);
         let present = BTreeSet::from_iter(problems.flat_map(keys));
@@ -147,12 +150,13 @@ impl History {
         items.filter(|item| keys(item).iter().all(is_interrupted)).cloned().collect()
     }
 
-    /// The time of the last check.
+    /// Returns the time of the last check.
     pub fn checked_at(&self) -> Instant {
         self.now
     }
 
-    /// For how long every check has had this aspect, in a finding of at least this severity.
+    /// Returns for how long every check has had this aspect, in a finding of at least this
+    /// severity.
     pub fn present_for(&self, key: &Key, is_problem: bool) -> Duration {
         let time = |key: &Key| {
             self.present_since.get(key).map_or(Duration::ZERO, |since| self.now - *since)
@@ -160,12 +164,13 @@ impl History {
         if is_problem { time(key).min(time(&key.at(Aspect::IsProblem))) } else { time(key) }
     }
 
-    /// The worst finding of the last check that has this key.
+    /// Returns the worst finding of the last check that has this key.
     pub fn current(&self, key: &Key) -> Option<&Item> {
         self.check.items.iter().find(|item| keys(item).contains(key))
     }
 
-    /// The time since the finding has begun, with interruptions that are too short to end it.
+    /// Returns the time since the finding began, including interruptions that are too short to end
+    /// it.
     pub fn age(&self, key: &Key) -> Duration {
         self.last_seen.get(key).map_or(Duration::ZERO, |seen| self.now - seen.began_at)
     }
@@ -181,8 +186,9 @@ impl History {
         at.is_some_and(|at| self.now - at < within)
     }
 
-    /// For how long the finding is known to be absent. Nothing is known of a machine that is down
-    /// or has lost its address. The tasks and requests of a service do not work during its outage.
+    /// Returns for how long the finding is known to be absent. Nothing is known of a machine that
+    /// is down or has lost its address. The tasks and requests of a service do not work during its
+    /// outage.
     pub fn absent_for(&self, key: &Key) -> Duration {
         let has_topic =
             |kind: &Id| Topic::of(kind, true) == key.topic || Topic::of(kind, false) == key.topic;
@@ -208,7 +214,7 @@ impl History {
         self.absent_for(key) >= self.end_delay(key)
     }
 
-    /// For how long the finding must be absent to count as ended.
+    /// Returns for how long the finding must be absent to count as ended.
     pub fn end_delay(&self, key: &Key) -> Duration {
         match self.last_seen.get(key) {
             Some(sighting) if sighting.returns >= FLAPPING_RETURNS_MIN => FLAPPING_END_DELAY,
@@ -217,7 +223,7 @@ impl History {
         }
     }
 
-    /// For how long it is unknown whether an absent finding is really gone.
+    /// Returns for how long it is unknown whether an absent finding is really gone.
     pub fn confirmation_delay(&self, key: &Key) -> Duration {
         let follows_outage = key.topic == Topic::Requests
             && self.seen_at(&key.with(Topic::Outage)) >= self.seen_at(key);

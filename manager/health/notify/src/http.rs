@@ -28,12 +28,12 @@ impl Request {
         Request { url, headers, body, recipients: Vec::new() }
     }
 
-    /// The value of a header; empty if it is missing.
+    /// Returns the value of a header, or an empty string if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
-    /// How long an HTTP receiver may take to answer.
+    /// Returns how long an HTTP receiver may take to answer this request.
     pub fn timeout(&self) -> Duration {
         if self.body.is_some() { MESSAGE_TIMEOUT } else { HEARTBEAT_TIMEOUT }
     }

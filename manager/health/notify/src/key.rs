@@ -46,7 +46,7 @@ pub fn kind(item: &Item) -> Id {
     item.kind.as_str().into()
 }
 
-/// The topic of an item.
+/// Returns the topic of an item.
 pub fn topic(item: &Item) -> Topic {
     let kind = kind(item);
     let is_outage = if kind == Id::SiteDown { item.is_down } else { item.is_problem };
@@ -68,18 +68,18 @@ pub enum Aspect {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
     pub topic: Topic,
-    /// Empty for a finding without objects.
+    /// The ID of the affected object. Empty for a finding without objects.
     pub object_id: String,
     pub aspect: Aspect,
 }
 
 impl Key {
-    /// The key of a finding of another topic for the same object.
+    /// Returns the key of a finding of another topic for the same object.
     pub fn with(&self, topic: Topic) -> Key {
         Key { topic, object_id: self.object_id.clone(), aspect: Aspect::Exists }
     }
 
-    /// The key of another aspect of the same finding.
+    /// Returns the key of another aspect of the same finding.
     pub fn at(&self, aspect: Aspect) -> Key {
         Key { topic: self.topic.clone(), object_id: self.object_id.clone(), aspect }
     }
@@ -94,7 +94,7 @@ pub fn keys(item: &Item) -> Vec<Key> {
     item.object_ids.iter().map(|id| key(id)).collect()
 }
 
-/// The keys of all aspects that the item has for the object of `key`.
+/// Returns the keys of all aspects that the item has for the object of `key`.
 pub fn aspects_of(item: &Item, key: &Key) -> BTreeSet<Key> {
     let mut aspects = vec![Aspect::Exists];
     aspects.extend(item.is_problem.then_some(Aspect::IsProblem));
@@ -107,20 +107,22 @@ pub fn aspects_of(item: &Item, key: &Key) -> BTreeSet<Key> {
     aspects.into_iter().map(|aspect| key.at(aspect)).collect()
 }
 
-/// The aspects whose end is an improvement. The part of a paused update is its version, and a
-/// service has only one update: the next one that fails takes its place.
+/// Returns the aspects whose end is an improvement. The part of a paused update is left out: it is
+/// the update's version, and a service has only one update, so the next one that fails takes its
+/// place.
 pub fn lasting_aspects(item: &Item, key: &Key) -> BTreeSet<Key> {
     let mut aspects = aspects_of(item, key);
     aspects.retain(|key| kind(item) != Id::ServiceUpdate || !matches!(key.aspect, Aspect::Part(_)));
     aspects
 }
 
-/// The keys of all aspects of the item.
+/// Returns the keys of all aspects of the item.
 pub fn aspects(item: &Item) -> Vec<Key> {
     keys(item).iter().flat_map(|key| aspects_of(item, key)).collect()
 }
 
-/// The stages of a machine's failure and of an outage are kinds of findings.
+/// Returns how bad an item is within its topic. For a machine's failure and for an outage, the kind
+/// of finding gives the stage.
 fn level(item: &Item, topic: &Topic) -> u32 {
     match (topic, kind(item)) {
         (Topic::Machine, Id::NodeDown | Id::NodesHeld) => 2,
@@ -131,7 +133,7 @@ fn level(item: &Item, topic: &Topic) -> u32 {
     }
 }
 
-/// The item with only the selected objects; `None` if there is none.
+/// Returns the item with only the selected objects, or `None` if none is selected.
 pub fn select(item: &Item, is_selected: impl Fn(&Key) -> bool) -> Option<Item> {
     let selected = keys(item).into_iter().filter(is_selected).map(|key| key.object_id);
     let selected = BTreeSet::from_iter(selected);

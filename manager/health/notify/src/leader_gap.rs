@@ -33,7 +33,7 @@ pub struct LastSeenFile {
 }
 
 impl LastSeenFile {
-    /// The file in this state folder.
+    /// Refers to the file in this state folder, for the current boot.
     pub fn new(state_dir: &Path) -> LastSeenFile {
         LastSeenFile::of_boot(state_dir, skep_host::current_boot())
     }
@@ -42,7 +42,7 @@ impl LastSeenFile {
         LastSeenFile { path: state_dir.join(FILE_NAME), boot }
     }
 
-    /// The gap that has begun with the end of the previous process.
+    /// Reads the gap that began when the previous process ended.
     fn read(&self) -> io::Result<LeaderGap> {
         let modified = fs::metadata(&self.path)?.modified()?;
         let seconds = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -50,7 +50,8 @@ impl LastSeenFile {
         Ok(LeaderGap { began_at: seconds.cast_signed(), ended_at: 0, has_rebooted })
     }
 
-    /// Only a new content is synced. The file system writes the time within seconds by itself.
+    /// Sets the file's modification time to `now`, and writes the boot into it if that has changed.
+    /// Only new content is synced: the file system writes the time within seconds by itself.
     fn touch(&self, now: i64) -> io::Result<()> {
         let is_current = fs::read_to_string(&self.path).is_ok_and(|boot| boot == self.boot);
         let mut file = File::options().write(true).create(true).truncate(false).open(&self.path)?;
@@ -64,7 +65,7 @@ impl LastSeenFile {
 }
 
 impl Notifier {
-    /// The last time in which this manager did not run, or knew no leader.
+    /// Returns the last period in which this manager did not run, or knew no leader.
     pub fn leader_gap(&self) -> Option<LeaderGap> {
         *self.leader_gap.lock()
     }

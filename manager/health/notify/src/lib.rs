@@ -76,13 +76,13 @@ impl Notifier {
         tokio::join!(reporting::run(&self, checker), delivery::run(&self));
     }
 
-    /// The time in Unix seconds.
+    /// Returns the current time in Unix seconds.
     fn now(&self) -> i64 {
         self.clock.now()
     }
 }
 
-/// The Unix seconds of a moment that was this long before `now`.
+/// Subtracts `time` from `now`, in Unix seconds.
 fn before(now: i64, time: std::time::Duration) -> i64 {
     now.saturating_sub(time.as_secs().cast_signed())
 }

@@ -15,13 +15,15 @@ use crate::{
     text::cut,
 };
 
-/// For the outage of a service that is known to fail from time to time.
+/// How long an outage must last before it is reported, if the service is known to fail from time to
+/// time.
 pub const REPEATED_OUTAGE_DELAY: Duration = Duration::from_secs(45);
 /// Two leaders, or two checks, may differ by this much about the beginning of a finding.
 const BEGINNING_SECONDS_MARGIN: i64 = 15;
 /// The beginning of a time without a leader may be this much too early.
 const GAP_SECONDS_MARGIN: i64 = 60;
-/// With the limits of texts and parts, this bounds the stored receiver to about 1 MiB.
+/// The most reported items that a receiver remembers. With the limits of texts and parts, this
+/// bounds the stored receiver to about 1 MiB.
 const REPORTED_MAX: usize = 500;
 
 /// An item, with only the objects for which it is new.

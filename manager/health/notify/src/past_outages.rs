@@ -80,8 +80,8 @@ impl PastOutages {
         self.ended.drain(..self.ended.len().saturating_sub(ENDED_MAX));
     }
 
-    /// The outages that were confirmed after `considered_at`, and of which a receiver with these
-    /// `reported` items knows nothing. `now` is the time of `checked_at` in Unix seconds.
+    /// Returns the outages that were confirmed after `considered_at`, and that a receiver with
+    /// these `reported` items does not know of. `now` is the time of `checked_at` in Unix seconds.
     pub fn untold(
         &self,
         reported: &[Item],

@@ -4,7 +4,7 @@ use skep_proto::skep::{NotificationFormat, NotificationReceiver as Receiver};
 use skep_records::{RecordError, Typed as _};
 use skep_store::{Event, Kind, Selector, Store, UpdateError};
 
-/// The receivers that can be read, and a future that ends when one of them changes.
+/// Returns the readable receivers, and a future that completes when a receiver changes.
 pub fn watch(store: &Store) -> (Vec<Receiver>, impl Future<Output = ()> + use<>) {
     let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Resource]));
     let changed = async move {
@@ -36,7 +36,7 @@ pub fn id(receiver: &Receiver) -> Id {
     Id { name: receiver.name.clone(), url: receiver.url.clone(), created_at: receiver.created_at }
 }
 
-/// The current version of a receiver, if it can be read.
+/// Returns the current version of a receiver, if it can be read.
 pub fn find(store: &Store, wanted: &Id) -> Option<Receiver> {
     let stored = skep_records::get_readable(&store.view(), &[&wanted.name]);
     stored.filter(|receiver| id(receiver) == *wanted)

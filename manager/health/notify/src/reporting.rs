@@ -34,7 +34,7 @@ pub trait Checker: Send + Sync {
     /// expensive to find out.
     fn check(&mut self, is_changing: bool) -> impl Future<Output = Option<Check>> + Send;
 
-    /// The last line that a task has logged, if its node has one. Safe to drop.
+    /// Fetches the last line that a task has logged, if its node has one. Safe to cancel.
     fn last_log_line(&self, task_id: &str) -> impl Future<Output = Option<String>> + Send;
 }
 

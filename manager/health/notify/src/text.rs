@@ -20,7 +20,8 @@ use crate::{
 /// Slack allows 150 characters, with the receiver's title.
 const HEADLINE_BYTES_MAX: usize = 80;
 const LINE_BYTES_MAX: usize = 400;
-/// With the names, a message fits the 2,000 characters of Discord.
+/// Limits the text about what has begun, so that a message, with its names, fits Discord's 2,000
+/// characters.
 const BEGAN_BYTES_MAX: usize = 900;
 const ENDED_BYTES_MAX: usize = 300;
 const REMAINS_BYTES_MAX: usize = 200;
@@ -33,7 +34,7 @@ const DETAILED_MAX: usize = 3;
 /// An older message says when it was true.
 const LATE_SECONDS: i64 = 30;
 
-/// The worst thing, in a few words. `now` is the time of sending.
+/// Summarizes the worst item of a message in a few words. `now` is the time of sending.
 pub fn headline(message: &Notification, now: i64) -> String {
     let age = age(message, now);
     let down = message.began.iter().filter(|item| item.is_down);
@@ -205,7 +206,7 @@ fn remains(message: &Notification) -> Option<&String> {
     message.ended.iter().map(|item| &item.remains).find(|text| !text.is_empty() && !is_news(text))
 }
 
-/// The items of each object, in their order.
+/// Groups the items by their first object, and keeps their order.
 fn by_object(items: &[Item]) -> Vec<Vec<&Item>> {
     let mut groups: Vec<Vec<&Item>> = Vec::new();
     for item in items {
@@ -231,7 +232,7 @@ fn summary(item: &Item) -> String {
     }
 }
 
-/// The headline of a message that begins with an outage that is over.
+/// Formats the headline of a message whose first item is an outage that is over.
 fn past_summary(first: &Item, message: &Notification) -> String {
     let outages = Vec::from_iter(message.began.iter().filter(|item| is_past_outage(item)));
     let subjects = listed(outages.iter().map(|item| &item.subject), 40, "");
@@ -281,7 +282,8 @@ fn verb(is_plural: bool, is_past: bool) -> &'static str {
     }
 }
 
-/// The first name and those that fit, each once. `more` replaces the count of the rest.
+/// Lists the first name and as many others as fit, without duplicates. `more`, if not empty,
+/// replaces the count of the rest.
 fn listed<'n>(names: impl Iterator<Item = &'n String>, bytes_max: usize, more: &str) -> String {
     let mut seen = BTreeSet::new();
     let names = names.filter(|name| !name.is_empty() && seen.insert(*name));
@@ -301,7 +303,7 @@ fn listed<'n>(names: impl Iterator<Item = &'n String>, bytes_max: usize, more: &
     }
 }
 
-/// For how long the message has waited, if it is late.
+/// Formats how long the message has waited, if it is late.
 fn age(message: &Notification, now: i64) -> Option<String> {
     let seconds = now.saturating_sub(message.created_at);
     (seconds >= LATE_SECONDS).then(|| duration(seconds))
@@ -317,7 +319,7 @@ fn duration(seconds: i64) -> String {
     }
 }
 
-/// The text with at most about this many bytes.
+/// Truncates the text to about `bytes_max` bytes, and adds an ellipsis if anything was removed.
 pub fn cut(text: &str, bytes_max: usize) -> String {
     match text.char_indices().find(|(at, _)| *at >= bytes_max) {
         Some((end, _)) => format!("{}…", &text[..end]),

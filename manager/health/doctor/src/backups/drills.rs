@@ -11,7 +11,7 @@ use skep_store::Tables;
 use super::age;
 use crate::objects;
 
-/// The finding for the status of a drill, with its verdict; `None` before the first drill.
+/// Builds the finding for the verdict in a drill's status. Returns `None` before the first drill.
 pub fn result(tables: &Tables, status: &BackupStatus, now: i64) -> Option<Finding> {
     let name = &status.service_name;
     let last = match &status.last {

@@ -62,12 +62,13 @@ pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-/// The time since `then`, rounded up to minutes.
+/// Formats the time since `then`, rounded up to minutes.
 pub fn age(now: i64, then: i64) -> String {
     duration_text(Duration::from_secs(now.abs_diff(then).div_ceil(60) * 60))
 }
 
-/// The leader starts no run without the record of the repository, or that of the run's schedule.
+/// Reports an unreadable backup record. The leader starts no run without the record of the
+/// repository, or that of the run's schedule.
 fn unreadable(error: ReadError) -> Finding {
     let title = title!("a record about backups cannot be read");
     Finding::problem(Id::BackupRepository, title, format!("backups are not made, because {error}"))
@@ -94,7 +95,7 @@ fn without_repository(tables: &Tables) -> Option<Finding> {
 
 struct Results<'t> {
     tables: &'t Tables,
-    /// Those with a schedule, and those of drills.
+    /// The backup statuses that have a schedule, and those of drills.
     statuses: Vec<BackupStatus>,
     now: i64,
 }
@@ -143,7 +144,7 @@ impl SwarmWork {
 }
 
 impl Results<'_> {
-    /// The result of the backup of the swarm's state, of the check, or of the cleanup.
+    /// Reports the result of the backup of the swarm's state, of the check, or of the cleanup.
     fn of_swarm(&self, status: &BackupStatus) -> Option<Finding> {
         let SwarmWork { id, subject, failed, overdue, command, risk } =
             SwarmWork::of(status.kind())?;
@@ -233,7 +234,8 @@ impl Results<'_> {
         Some(self.with_objects(finding.actions([action]), &[status]))
     }
 
-    /// The oldest backup comes first, because the list is cut.
+    /// Reports the volumes whose backups are on schedule. The oldest backup comes first, because
+    /// the list is truncated.
     fn good_volumes(&self) -> Option<Finding> {
         let mut good = Vec::from_iter(
             self.with_verdict(Verdict::Ok).chain(self.with_verdict(Verdict::Scheduled)),
@@ -270,7 +272,7 @@ impl Results<'_> {
         (!exposed.is_empty()).then(|| self.with_objects(finding, &exposed))
     }
 
-    /// The volumes, each with the age of its last good backup.
+    /// Formats a list of volumes, each with the age of its last good backup.
     fn with_ages(&self, statuses: &[&BackupStatus]) -> String {
         let texts = statuses.iter().map(|status| match &status.last {
             Some(last) => {
@@ -330,7 +332,8 @@ fn foreign(state: &BackupStatus) -> Finding {
     finding.actions([Action::skep(Risk::None, ActionKind::Run, ["backup", "ls"])])
 }
 
-/// Only administrators see the advice of these findings, so the error must be nowhere else.
+/// Formats the advice after a failed backup, including the error. Only administrators see the
+/// advice of these findings, so the error must appear nowhere else.
 fn retry_advice(status: &BackupStatus) -> String {
     let next = match status.failure() {
         BackupFailure::Incomplete => "Then make a new backup",
@@ -343,13 +346,13 @@ fn show_backups() -> Action {
     Action::skep(Risk::None, ActionKind::ShowBackups, ["backup", "status"])
 }
 
-/// The operator fills in the words in capitals.
+/// Builds the command that adds a repository. The operator fills in the words in capitals.
 fn add_repository(options: &[&str]) -> Action {
     let words = ["backup", "repository", "add", "--password-file", "FILE", "URL"];
     Action::skep(Risk::None, ActionKind::Run, words.into_iter().chain(options.iter().copied()))
 }
 
-/// The command that saves these volumes now.
+/// Builds the command that backs up these volumes now.
 fn run_again(statuses: &[&BackupStatus]) -> Action {
     let names: BTreeSet<&str> = statuses.iter().map(|status| status.volume.as_str()).collect();
     let words = ["backup", "run"].into_iter().chain(names.iter().copied().take(LISTED_MAX));
@@ -360,7 +363,8 @@ fn run_again(statuses: &[&BackupStatus]) -> Action {
     }
 }
 
-/// The volumes of replicas can have the same name.
+/// Returns the volume's name, with its slot after the first, because the volumes of replicas can
+/// have the same name.
 fn volume_name(status: &BackupStatus) -> String {
     match status.slot {
         0 | 1 => status.volume.clone(),

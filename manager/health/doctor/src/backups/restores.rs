@@ -45,7 +45,7 @@ pub fn of_removed_node(tables: &Tables, volume: &LocalVolume) -> Finding {
     finding.actions([Action::skep(Risk::LosesData, ActionKind::Run, words.iter().copied())])
 }
 
-/// How to restore the last backup of a pinned volume, if it has one.
+/// Returns a hint on how to restore the last backup of a pinned volume, if it has one.
 pub fn hint(tables: &Tables, pin: &VolumePin, now: i64) -> Option<String> {
     // An unreadable record has its own finding, and no restore works without it.
     repository(tables).unreadable_as_absent()?;

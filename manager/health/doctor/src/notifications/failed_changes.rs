@@ -71,7 +71,8 @@ impl<'f> FailedChanges<'f> {
         FailedChanges { facts, tables, health: OnceCell::new() }
     }
 
-    /// The recent failures that have no finding, the newest first. An image update reports its own.
+    /// Returns the recent failed changes that have no finding, the newest first. An image update
+    /// reports its own failures.
     pub fn recent(&self, maintenance: &Maintenance) -> Vec<FailedChange> {
         let all = Vec::from_iter(skep_records::list_readable::<Deployment>(self.tables, &[]));
         let deployments = all
@@ -181,7 +182,8 @@ impl<'f> FailedChanges<'f> {
         }
     }
 
-    /// The ID of the newest task of a change whose container has failed; empty if there is none.
+    /// Returns the ID of the newest task of a change whose container has failed, or an empty string
+    /// if there is none.
     fn failed_task(&self, services: &[&Service], began_at: i64) -> String {
         let tasks = services.iter().flat_map(|service| tasks_of(self.tables, service));
         let ended_at = |task: &Task| skep_https::seconds(status_time(task));
@@ -192,7 +194,8 @@ impl<'f> FailedChanges<'f> {
         newest.map(|task| task.id.clone()).unwrap_or_default()
     }
 
-    /// The worst state of these services, and a sentence about each. Jobs serve nobody.
+    /// Returns the worst state of these services, and a sentence about each. Jobs are left out,
+    /// because they serve nobody.
     fn impact(&self, services: &[&Service], began_at: i64) -> (Option<State>, String) {
         let servers = services.iter().filter(|service| !is_job(service));
         let mut all = Vec::from_iter(servers.filter_map(|service| self.state(service, began_at)));

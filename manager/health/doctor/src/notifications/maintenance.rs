@@ -87,7 +87,8 @@ impl Maintenance {
         })
     }
 
-    /// The results of recent updates. Those that succeed in one window make one message.
+    /// Returns the results of recent image updates. Those that succeed in one window make one
+    /// message.
     pub fn results(&self) -> impl Iterator<Item = Item> {
         let open = self.updates.iter().filter(|update| !has_ended(update));
         let open = Vec::from_iter(open.map(|update| update.start_before));
@@ -111,7 +112,8 @@ impl Maintenance {
     }
 }
 
-/// The machines that reboot within their time, their daemons, and the services that need them.
+/// Returns the IDs of the machines whose reboot is on time, of their daemons, and of the services
+/// that need them.
 fn rebooting_ids(tables: &Tables, stops: &[MachineStop], time: i64) -> BTreeSet<String> {
     let mut ids = BTreeSet::new();
     for stop in stops.iter().filter(|stop| reboots::is_on_time(stop, time)) {

@@ -29,7 +29,7 @@ use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health};
 /// The parts of one finding that are told apart.
 const PARTS_MAX: usize = 50;
 
-/// These are reported as problems.
+/// The warnings that notifications report as problems.
 const URGENT_WARNINGS: [Id; 3] = [Id::JobFailed, Id::RebootFailed, Id::VolumeSplit];
 
 /// Runs all checks. `None` without the stored objects.
@@ -129,7 +129,8 @@ fn item(tables: &Tables, finding: Finding) -> Item {
     }
 }
 
-/// The parts that the finding names, and its objects that have no ID, such as volumes.
+/// Returns the parts that a finding affects: those that it names, and its objects that have no ID,
+/// such as volumes.
 fn parts(tables: &Tables, finding: &Finding, object_ids: &[String]) -> Vec<Part> {
     let all = if object_ids.is_empty() { vec![String::new()] } else { object_ids.to_vec() };
     let mut parts = BTreeSet::new();

@@ -63,7 +63,7 @@ pub fn is_restarted(tables: &Tables, service: &Service, now: SystemTime) -> bool
         && alive().all(|task| run_time(task, now) < END_DELAY)
 }
 
-/// The outage in the last time without a leader, if there was one.
+/// Returns the outage during the last period without a leader, if there was one.
 pub fn without_leader(facts: &Facts<'_>, tables: &Tables) -> Option<Item> {
     let gap = common_gap(facts)?;
     if skep_https::seconds(facts.now).abs_diff(gap.ended_at) > GAP_NEWS_SECONDS {
@@ -106,7 +106,7 @@ pub fn without_leader(facts: &Facts<'_>, tables: &Tables) -> Option<Item> {
     Some(item(tables, SERVICE_WAS_DOWN, &down, began_at, gap.ended_at, what))
 }
 
-/// The time in which a majority of the managers knew no leader, so that there was none.
+/// Returns the period in which a majority of the managers knew no leader, so that there was none.
 fn common_gap(facts: &Facts<'_>) -> Option<LeaderGap> {
     let gaps = Vec::from_iter(facts.reports().filter_map(|(_, report)| report.leader_gap));
     let gap = LeaderGap {
@@ -142,8 +142,8 @@ fn has_survived(tables: &Tables, service: &Service, task: &Task, gap: LeaderGap)
         && (earliest..gap.ended_at + GAP_NEWS_SECONDS.cast_signed()).contains(&changed_at)
 }
 
-/// When the last task of a service ended in the gap; `None` if none did, or only shortly before
-/// the leader was back.
+/// Returns when the last task of a service ended during the gap. Returns `None` if none did, or
+/// only shortly before the leader was back.
 fn down_since(tables: &Tables, service: &Service, gap: LeaderGap) -> Option<i64> {
     // In an orderly shutdown, the leader may still hear of the end.
     let earliest = if gap.has_rebooted { gap.began_at } else { gap.ended_at - ELECTION_SECONDS };

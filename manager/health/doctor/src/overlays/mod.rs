@@ -185,7 +185,8 @@ impl<'a> Failure<'a> {
     }
 }
 
-/// The ingress network is probed also while no service uses it.
+/// Rates failed probes as a problem only if a network has tasks. The ingress network is probed even
+/// while no service uses it.
 fn severity(failures: &[&Failure<'_>]) -> Severity {
     let is_used = failures.iter().any(|failure| failure.overlay.has_tasks());
     if is_used { Severity::Problem } else { Severity::Warning }
@@ -202,7 +203,8 @@ fn pairs(failures: &[&Failure<'_>]) -> Option<String> {
     (!pairs.is_empty()).then(|| shortened(&pairs))
 }
 
-/// The node that is in the most pairs comes first: it is probably the cause.
+/// Returns the nodes of the failed probes. The node that is in the most pairs comes first, because
+/// it is probably the cause.
 fn nodes(failures: &[&Failure<'_>]) -> Vec<Object> {
     let pairs = BTreeMap::from_iter(failures.iter().map(|failure| (failure.ids(), failure.nodes)));
     let mut counts: BTreeMap<&str, (usize, &Node)> = BTreeMap::new();

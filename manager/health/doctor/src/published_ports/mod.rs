@@ -24,7 +24,7 @@ use super::{Facts, LISTED_MAX, objects};
 pub enum ProxyReach {
     #[default]
     Open,
-    /// Its own machine cannot connect, for an unknown cause.
+    /// The proxy's own machine cannot connect to it, for an unknown cause.
     Doubtful,
     Blocked,
 }
@@ -76,7 +76,7 @@ fn is_a_proxy(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| is_proxy(spec.task.as_deref()))
 }
 
-/// The services that would answer at a port of this node.
+/// Returns the services whose published ports the obstacle blocks on this node.
 fn blocked_services<'t>(
     tables: &'t Tables,
     node: &Node,
@@ -153,7 +153,8 @@ fn with_remedy(finding: Finding, obstacle: &PortObstacle) -> Finding {
         .actions([Action::run(Risk::None, ["sysctl", "-w", &format!("{sysctl}=1")])])
 }
 
-/// The nodes come with the address that does not answer.
+/// Reports proxies that no longer answer at their published port. Each node comes with the address
+/// that does not answer.
 fn silent_proxies(silent: &[(&Node, &str)]) -> Option<Finding> {
     let address = silent.first()?.1.escape_debug();
     let nodes = Vec::from_iter(silent.iter().map(|(node, _)| *node));

@@ -41,13 +41,13 @@ pub fn is_mail(url: &Url) -> bool {
     ["smtp", "smtps"].contains(&url.scheme())
 }
 
-/// The addresses of an e-mail receiver; none for other receivers.
+/// Returns the addresses in the URL of an e-mail receiver, or none for other receivers.
 pub fn recipients(url: &str) -> Vec<String> {
     let mailer = Url::parse(url).ok().filter(is_mail).and_then(|url| Mailer::new(&url).ok());
     mailer.iter().flat_map(|mailer| &mailer.to).map(ToString::to_string).collect()
 }
 
-/// Which recipients a server has refused, and with which codes. Empty if there is none.
+/// Describes which recipients a server has refused, and with which codes. Empty if there are none.
 pub fn refusal_text(refused: &[RefusedRecipient]) -> String {
     let texts = refused.iter().map(|refusal| format!("{} ({})", refusal.address, refusal.code));
     match Vec::from_iter(texts).join(", ").as_str() {

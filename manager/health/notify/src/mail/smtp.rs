@@ -21,9 +21,10 @@ use tokio::time::timeout;
 use super::{Mailer, Security};
 use crate::http::{CONNECT_TIMEOUT, Request, SendError};
 
-/// For the greeting and each command (RFC 5321, 4.5.3.2).
+/// The timeout for the greeting and for each command (RFC 5321, 4.5.3.2).
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// For the answer to the final dot. The server has the message by then, so giving up causes a copy.
+/// The timeout for the reply to the final dot. The server has the message by then, so giving up
+/// causes a duplicate.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The answer to QUIT changes nothing.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -109,7 +110,7 @@ impl Mailer {
         built.map_err(|error| SendError::Unreachable(error.to_string()))
     }
 
-    /// The extensions that addresses and content beyond ASCII need.
+    /// Returns the SMTP extensions that non-ASCII addresses and content need.
     fn parameters(&self, content: &[u8]) -> Vec<MailParameter> {
         let mut addresses = self.to.iter().chain([&self.from]);
         let is_international = addresses.any(|address| !address.to_string().is_ascii());
@@ -134,7 +135,8 @@ fn timed_out() -> SendError {
     SendError::Unreachable("timed out".into())
 }
 
-/// The refusal of one recipient, or the error if it ends the whole transaction.
+/// Converts an SMTP error to the refusal of one recipient. Fails if the error ends the whole
+/// transaction.
 fn refusal(address: &Address, error: smtp::Error) -> Result<RefusedRecipient, SendError> {
     let is_of_recipient = error.status().is_some_and(|code| u16::from(code) != SERVICE_UNAVAILABLE);
     match code(&error).filter(|_| is_of_recipient) {
@@ -146,7 +148,8 @@ fn refusal(address: &Address, error: smtp::Error) -> Result<RefusedRecipient, Se
     }
 }
 
-/// The reply code, with the enhanced status code (RFC 3463) if the server's text begins with one.
+/// Returns the reply code, with the enhanced status code (RFC 3463) if the server's text begins
+/// with one.
 fn code(error: &smtp::Error) -> Option<String> {
     let basic = error.status()?;
     let text = error.source().map(ToString::to_string).unwrap_or_default();

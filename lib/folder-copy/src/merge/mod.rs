@@ -66,7 +66,7 @@ pub struct Change {
     /// The owner of a new entry that others may not read. Any other gets that of its folder.
     #[prost(uint32, tag = "6")]
     pub uid: u32,
-    /// The ID of the entry's group.
+    /// The group of a new entry that others may not read.
     #[prost(uint32, tag = "7")]
     pub gid: u32,
     /// The digests that the path may have now. The last is that of the last complete merge.

@@ -13,7 +13,7 @@ use super::{
     ControlService, errors::ControlError, id_of, resource::refuse_reserved, validate, wanted,
 };
 
-/// The most resources that an error message names. More would not help the reader.
+/// An error message names at most this many resources. More would not help the reader.
 const RESOURCES_NAMED_MAX: usize = 5;
 
 /// One extension.

@@ -6,7 +6,7 @@ use skep_objects::{htpasswd, task::is_alive};
 use skep_proto::swarmkit::{Service, Task, Volume};
 use skep_store::{By, Object as _, Tables};
 
-/// The most users of an object that an error message names. More would not help the reader.
+/// An error message names at most this many users of an object. More would not help the reader.
 const USERS_NAMED_MAX: usize = 5;
 
 /// "service web, task web.1.x …" for the services and the living tasks that refer to it, or `None`.

@@ -22,8 +22,8 @@ pub const REPEATED_OUTAGE_DELAY: Duration = Duration::from_secs(45);
 const BEGINNING_SECONDS_MARGIN: i64 = 15;
 /// The beginning of a time without a leader may be this much too early.
 const GAP_SECONDS_MARGIN: i64 = 60;
-/// The most reported items that a receiver remembers. With the limits of texts and parts, this
-/// bounds the stored receiver to about 1 MiB.
+/// The maximum number of reported items that a receiver remembers. With the limits of texts and
+/// parts, this bounds the stored receiver to about 1 MiB.
 const REPORTED_MAX: usize = 500;
 
 /// An item, with only the objects for which it is new.

@@ -9,7 +9,7 @@ use skep_store::{Kind, Object, PROPOSAL_BYTES_MAX, Tables};
 
 use super::super::errors::ControlError;
 
-/// The most missing objects that an error message names. More would not help the reader.
+/// An error message names at most this many missing objects. More would not help the reader.
 const MISSING_NAMED_MAX: usize = 5;
 
 /// The most that a task takes: one that ends and the one that takes its place are written together.

@@ -29,7 +29,7 @@ use crate::prometheus;
 const CERTIFICATE_EXPIRY_MIN: Duration = Duration::from_secs(60 * 60);
 /// Every manager reads the cluster object on many paths.
 const CLUSTER_SPEC_BYTES_MAX: usize = 256 * 1024;
-/// The most external CAs that a spec may have, which is as many as are ever tried in a row.
+/// The maximum number of external CAs in a spec, which is as many as are ever tried in a row.
 const EXTERNAL_CAS_MAX: usize = 16;
 
 /// Validates the spec of the cluster. A new root is checked where the rotation starts.

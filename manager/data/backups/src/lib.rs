@@ -18,13 +18,13 @@ mod client;
 mod doubts;
 mod drill;
 mod dump;
+mod expiry;
 #[cfg(any(test, feature = "testing"))]
 mod fake_repository;
 mod keys;
 mod load;
 pub mod local_data;
 mod maintenance;
-mod obsolete;
 mod oversized;
 mod queue;
 mod repository;

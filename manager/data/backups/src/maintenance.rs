@@ -30,7 +30,7 @@ use skep_volumes::{Result, VolumeError, refuse};
 use tokio::time::sleep;
 
 use crate::{
-    obsolete::{Obsolete, obsolete},
+    expiry::{Obsolete, obsolete},
     runs,
     survey::Survey,
     swarm_name,

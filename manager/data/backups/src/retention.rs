@@ -1,6 +1,6 @@
 //! Which backups the retention keeps, and which ones are suspiciously small. Pure.
 //!
-//! A backup that the retention does not keep can still stay. `obsolete` has the further rules.
+//! A backup that the retention does not keep can still stay. `expiry` has the further rules.
 
 use jiff::{Timestamp, tz::TimeZone};
 use skep_ca::date_watch::is_from_future;

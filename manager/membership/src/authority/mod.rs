@@ -8,8 +8,8 @@
 
 mod ca_change;
 mod ca_service;
+mod join_admission;
 mod node_ca_service;
-mod request;
 pub mod rotation;
 pub mod signer;
 mod signers;

@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Authority,
-    request::{
+    join_admission::{
         CertificateRequest, Refused, certificate_request, entry, is_settled, new_node, state,
         verify_key,
     },

@@ -15,7 +15,7 @@ use skep_proto::{
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tables, UpdateError};
 use skep_work::Activity;
 
-use super::{request::state, signers::with_source};
+use super::{join_admission::state, signers::with_source};
 
 /// Delay between two rounds of a rotation. Together with the size of a round it sets the rate of
 /// renewals: ten a second.

@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{
-    request::needs_signature,
+    join_admission::needs_signature,
     signers::{SignError, Signers, with_source},
 };
 

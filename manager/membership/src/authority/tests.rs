@@ -32,7 +32,7 @@ use tonic::{Code, Request, Status};
 
 use super::{
     Authority,
-    request::{self, CertificateRequest, Refused, certificate_request, needs_signature},
+    join_admission::{self, CertificateRequest, Refused, certificate_request, needs_signature},
     signer::RETRY_INTERVAL,
 };
 
@@ -319,7 +319,7 @@ async fn requests_stored_before_the_signer_starts_are_signed() {
     let mut ids = Vec::new();
     for _ in 0..250 {
         let (id, (_, csr)) = (NodeId::random(&mut rand::rng()), request());
-        let node = request::new_node(
+        let node = join_admission::new_node(
             id,
             NodeRole::Worker,
             node_spec::Availability::Active,
@@ -362,7 +362,7 @@ async fn only_a_node_that_is_accepted_gets_its_first_certificate() {
     let (_, csr) = request();
     let node = |state: State, membership: node_spec::Membership| Node {
         spec: Some(NodeSpec { membership: membership.into(), ..Default::default() }),
-        certificate: Some(request::entry("x", 0, csr.pem().clone(), state)),
+        certificate: Some(join_admission::entry("x", 0, csr.pem().clone(), state)),
         ..Default::default()
     };
     use node_spec::Membership::{Accepted, Pending};
@@ -447,7 +447,7 @@ async fn waiting_for_a_node_ends_when_it_is_removed_or_the_signer_stops() {
         let (id, (_, csr)) = (NodeId::random(&mut rand::rng()), request());
         let node = Node {
             spec: Some(NodeSpec::default()),
-            ..request::new_node(
+            ..join_admission::new_node(
                 id,
                 NodeRole::Worker,
                 node_spec::Availability::Active,
@@ -505,7 +505,7 @@ async fn a_request_that_cannot_be_signed_fails_with_the_reason() {
     let broken = bench.store.update(|tx| {
         tx.modify::<Node>(&bench.own, |node| {
             let csr = Bytes::from_static(b"not a request");
-            node.certificate = Some(request::entry("x", 1, csr, State::Renew));
+            node.certificate = Some(join_admission::entry("x", 1, csr, State::Renew));
         })
     });
     broken.await.unwrap();
@@ -522,7 +522,7 @@ async fn play_nodes(bench: &Bench, trust: RootCa) {
         let view = bench.store.view();
         let asked: Vec<String> = view
             .all::<Node>()
-            .filter(|node| request::state(node) == State::Rotate)
+            .filter(|node| join_admission::state(node) == State::Rotate)
             .map(|node| node.id.clone())
             .collect();
         drop(view);
@@ -664,7 +664,7 @@ async fn an_unusable_ca_config_is_refused_with_the_reason() {
 }
 
 #[test]
-fn the_services_can_be_shared() {
+fn the_grpc_services_are_clone_send_and_sync() {
     fn shared<T: Clone + Send + Sync + 'static>() {}
     shared::<Authority>();
     shared::<super::CaService>();

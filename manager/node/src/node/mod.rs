@@ -5,7 +5,6 @@
 //! this member, its log is archived. When the cluster no longer knows the node, the node ends.
 
 mod address;
-mod admission;
 mod agent;
 mod archive;
 mod cluster_options;
@@ -23,6 +22,7 @@ pub mod machine;
 mod manager;
 mod port;
 mod raft_admin;
+mod raft_compatibility;
 mod raft_group_handle;
 mod raft_thread;
 mod remote;

@@ -3,7 +3,7 @@
 use skep_objects::backups::Retention;
 
 use super::*;
-use crate::{obsolete::obsolete, retention};
+use crate::{expiry::obsolete, retention};
 
 /// Reads `VOLUME:RUN`, which may be followed by `:foreign` or `:unconfirmed`.
 fn catalog_of(text: &str) -> catalog::Catalog {

@@ -250,7 +250,7 @@ async fn a_download_fails_if_it_does_not_reach_the_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_fills_up_is_noticed() {
+async fn the_disk_watcher_returns_an_error_when_the_disk_is_full() {
     let Some(node) = Node::with_data("data") else { return };
     let folder = node.folder();
     let Some(disk) = SmallDisk::mount(&folder) else { return };

@@ -85,7 +85,7 @@ fn only_an_empty_mount_point_is_filled() {
 }
 
 #[test]
-fn a_mount_point_keeps_a_file_that_it_gets_during_the_download() {
+fn a_restore_fails_if_a_file_appears_in_the_mount_point_during_the_download() {
     let (_root, path) = empty_folder();
     let staged = Staged::inside(&path, path.clone()).unwrap();
     fs::write(path.join("file"), "newer").unwrap();

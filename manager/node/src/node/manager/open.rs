@@ -16,9 +16,9 @@ use super::{join::GroupEntry, wire::Frontend};
 use crate::node::{
     NodeError,
     address::is_specific,
-    admission::Admission,
     join_group,
     machine::{Leadership, Machine, RaftProposer},
+    raft_compatibility::Admission,
     stock_payloads::StorePayloads,
 };
 

@@ -1,5 +1,5 @@
-//! Evaluation of certificate requests. Pure: from caller, request and cluster to the change of a
-//! node.
+//! Decides whether a node may join or renew its certificate. Pure: from the caller, its request and
+//! the cluster to the change of a node.
 
 use bytes::Bytes;
 use skep_api::{Caller, CallerKind};

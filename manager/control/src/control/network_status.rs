@@ -16,8 +16,8 @@ pub(super) fn is_asked(appdata: Option<&Any>) -> Result<bool, ControlError> {
     asked.map_err(|error| ControlError::argument(format!("appdata cannot be read: {error}")))
 }
 
-/// Adds it to each network that has its subnets, or needs none. Takes a look at every service, task
-/// and node.
+/// Adds the usage of its addresses to each network that has its subnets, or needs none. This is
+/// slow, because it reads every service, task and node.
 pub(super) fn add(tables: &Tables, networks: &mut [Network]) {
     let mut survey = AllocationView::of(tables);
     for network in networks {

@@ -29,7 +29,8 @@ const FRAME_BYTES: usize = 32 << 10;
 /// Nodes report their containers every 5 s.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(6);
 const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A machine that reboots may close no connection.
+/// How long to wait for the answer to a reboot or restart command. The connection of a machine that
+/// reboots can stay open without an answer.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[async_trait::async_trait]

@@ -83,8 +83,9 @@ impl Decoded {
         (self.target)(&*self.message, tables).unwrap_or_default()
     }
 
-    /// Returns the audit target of a user's request. The user may have seen and sent only a part of
-    /// a spec.
+    /// Returns the audit target of a user's request. For a service update, the listed changes
+    /// depend on the user's permissions, because the user may have seen and sent only a part of the
+    /// spec.
     pub fn target_for(&self, scope: &Scope<'_>) -> Target {
         self.get().map_or_else(
             || self.target(scope.tables),

@@ -3,8 +3,8 @@
 //!
 //! `target` chooses the daemon, and `connect` and `remote` connect to it. `objects`, `resolve` and
 //! `stored` find objects. `output`, `fields` and `page` print them; their JSON is made in the crate
-//! `skep-docker-json`. `errors` has the error type of all commands and the exit codes. `wait` is how
-//! all of them wait.
+//! `skep-docker-json`. `errors` has the error type of all commands and the exit codes. `wait` is
+//! how all of them wait.
 
 #![forbid(unsafe_code)]
 

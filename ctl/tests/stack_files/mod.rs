@@ -1,5 +1,5 @@
-//! Deploys the Compose files of `compose/files/tests/files` with `docker stack deploy`, and compares what
-//! it makes, field by field, with what `skep-compose` makes of the same files.
+//! Deploys the Compose files of `compose/files/tests/files` with `docker stack deploy`, and
+//! compares what it makes, field by field, with what `skep-compose` makes of the same files.
 //!
 //! Docker's client talks to a `skepd`; with `SKEP_TEST_STOCK_ENGINE` it talks to a stock engine in
 //! a network namespace, to see that `skepd` hides no difference.

@@ -151,13 +151,18 @@ impl History {
         Ok(())
     }
 
-    /// `start`: a task starts only on its data, from one moment. `window`: it is stopped only in
-    /// the two hours after 03:00, or for the operator. An hourly backup never stops it.
+    /// `start`: a task starts only on its data, which is from one moment unless a part is a dump.
+    /// `window`: it is stopped only in the two hours after 03:00, or for the operator. An hourly
+    /// backup never stops it.
     pub(super) fn check_tasks(&mut self, may_stop: bool) -> Result<(), Violation> {
         for event in std::mem::take(&mut *self.production.events.lock()) {
             match event {
                 Event::Start { service, found } => {
-                    if !is_one_moment(&found) || found.iter().any(|content| content.moment == 0) {
+                    // The files beside a dump are saved after it, while the task runs.
+                    let mut applications = self.applications.iter();
+                    let has_dump = applications.any(|it| it.service == service && it.is_dumped());
+                    let is_consistent = has_dump || is_one_moment(&found);
+                    if !is_consistent || found.iter().any(|content| content.moment == 0) {
                         return Err(violation!("start: {service} has started on {found:?}"));
                     }
                 }

@@ -1,4 +1,4 @@
-//! How managers tell another one that it was removed. There are two things that may be meant:
+//! The errors that tell a manager that it was removed. There are two kinds of removal:
 //!
 //! - Its **member** was removed from the raft group: code `NOT_FOUND` **and** exactly this text. It
 //!   stops and gives up its raft state. Created and recognized only here, because a manager that
@@ -11,21 +11,21 @@ use tonic::{Code, Status};
 
 const TEXT: &str = "raft: member was removed from the cluster";
 
-/// The text in every refusal of a removed node. It is SwarmKit's.
+/// The text in every refusal of a removed node. SwarmKit uses the same text.
 pub const NODE_REMOVED: &str = "was removed from swarm";
 
-/// The error for a sender in the list of removed members. Never use it for one that is merely
-/// unknown.
+/// Builds the error for a sender that is in the list of removed raft members. Never use it for a
+/// sender that is merely unknown.
 pub(crate) fn signal() -> Status {
     Status::not_found(TEXT)
 }
 
-/// Whether a peer's response is this error.
+/// Returns whether a peer's response says that this member was removed from the raft group.
 pub(crate) fn is_signal(status: &Status) -> bool {
     status.code() == Code::NotFound && status.message() == TEXT
 }
 
-/// Whether a manager refuses this node because the node was removed from the cluster.
+/// Returns whether a manager refused this node because the node was removed from the cluster.
 pub fn is_node_refusal(status: &Status) -> bool {
     Reason::NodeRemoved.is_in(status)
 }

@@ -19,12 +19,12 @@ use crate::backend::Backend;
 pub const INCOMPLETE: &str = "warning: incomplete log stream.";
 /// Delay before subscribing again after the leader was lost.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Timeout for a new leader: longer than an election.
+/// How long to keep resubscribing while there is no leader. Longer than an election takes.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of tracked tasks. Beyond it, lines may repeat after an interruption.
 const TASKS_REMEMBERED_MAX: usize = 1_000_000;
 
-/// How far each task's log has been read.
+/// The timestamp of the last line read from each task, by task ID.
 type Positions = HashMap<String, Timestamp>;
 
 /// The logs of a service or a task.
@@ -82,6 +82,8 @@ impl LogStream {
                     Err(status) => status,
                 },
             };
+
+            // Only a followed stream resubscribes, and only until the timeout for a new leader.
             self.stream = None;
             let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
             if !self.options.follow || !is_transient(&status) || lost_at.elapsed() >= LEADER_TIMEOUT
@@ -105,6 +107,7 @@ impl LogStream {
         Ok(self.backend.logs().subscribe_logs(request).await?.into_inner())
     }
 
+    /// Drops the lines that were delivered before an interruption, and advances the read positions.
     fn unread(&mut self, mut lines: Vec<LogMessage>) -> Vec<LogMessage> {
         lines.retain(|line| {
             if is_notice(line) {
@@ -127,7 +130,7 @@ impl LogStream {
     }
 }
 
-/// Whether the error is transient, such as during an election.
+/// Returns whether the error is transient, such as one during an election.
 fn is_transient(status: &Status) -> bool {
     let transient = matches!(
         status.code(),

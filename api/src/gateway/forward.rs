@@ -59,7 +59,7 @@ pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(25);
 /// death, workers would back off for longer than the next election takes.
 pub const STREAM_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Delay between attempts without a notification of a leader change; the same as SwarmKit's.
+/// Delay between attempts, unless a leader change is announced sooner. SwarmKit uses the same.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The first delay after a refusal; it doubles up to [`RETRY_INTERVAL`]. A new leader refuses
 /// writes until its first entry is committed, and its followers are not notified of that.
@@ -67,7 +67,7 @@ const REFUSED_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 const REDIRECTED: &str = "more than one redirect to leader from: ";
 
-/// Why an attempt brought no response.
+/// Why an attempt to forward a call got no response.
 enum Failure {
     /// The call was certainly not executed.
     NotSent(Status),
@@ -127,12 +127,14 @@ where
         };
     }
 
+    // Buffer the request body, so that it can be sent again.
     let soon = until.min(Instant::now() + STREAM_RETRY_TIMEOUT);
     let mut again_until = if route.is_unary() { until } else { soon };
     let body = tokio::time::timeout_at(until, collect(body))
         .await
         .map_err(|_| Status::deadline_exceeded("the request did not arrive in time"))??;
     let mut refused_delay = REFUSED_RETRY_DELAY;
+
     loop {
         let leader = await_leader(&*context.leader, until).await?;
         let again = Body::new(Full::new(body.clone()));
@@ -147,10 +149,14 @@ where
             )
             .map_err(Failure::Unknown),
         };
+
+        // A response is retried only if it is a refusal, and those use exponential backoff.
         let mut delay = RETRY_INTERVAL;
         if asked.is_ok() {
             (delay, refused_delay) = (refused_delay, RETRY_INTERVAL.min(2 * refused_delay));
         }
+
+        // Return the final result, or keep the error of an attempt that is safe to retry.
         let status = match asked {
             Ok(response) if was_redirected_again(&response) => Status::unavailable(match &leader {
                 Leader::Remote { addr, node_id } => {
@@ -170,6 +176,7 @@ where
             Err(Failure::Unknown(status)) if route.repeatable => status,
             Err(failure) => return Err(failure.into()),
         };
+
         let next = Instant::now() + delay;
         // A stopping manager waits for its successor, but not for one that may never come.
         if context.stop.as_ref().is_some_and(CancellationToken::is_cancelled) {
@@ -178,6 +185,7 @@ where
         if next >= again_until {
             return Err(status);
         }
+
         tracing::debug!(
             method = route.method.path,
             ?leader,
@@ -200,8 +208,8 @@ fn answer(
     }
 }
 
-/// A call is forwarded only once. If two managers each considered the other the leader, it would
-/// circulate for ever.
+/// Rejects a call that has already been forwarded once. If two managers each considered the other
+/// the leader, the call would otherwise loop for ever.
 fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
     match redirects(headers) {
         Some(from) => Err(Reason::SecondRedirect
@@ -210,15 +218,15 @@ fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// Whether the receiving manager refused to forward the call again, which means that no one has
-/// executed it.
+/// Returns whether the receiving manager refused to forward the call again, which means that no
+/// manager has executed it.
 fn was_redirected_again(response: &Response<Body>) -> bool {
     Status::from_header_map(response.headers())
         .is_some_and(|status| Reason::SecondRedirect.is_in(&status))
 }
 
-/// Whether the leader is a stock manager that does not support the service, and any manager can
-/// answer.
+/// Returns whether the leader is a stock manager that does not implement the service, and any
+/// manager may answer the call instead.
 fn is_unknown_to_leader(route: &Route, response: &Response<Body>) -> bool {
     route.is_ours()
         && route.remote == Exposure::Here
@@ -226,12 +234,14 @@ fn is_unknown_to_leader(route: &Route, response: &Response<Body>) -> bool {
             .is_some_and(|status| status.code() == Code::Unimplemented)
 }
 
+/// Builds the headers of a forwarded call, with the caller's identity and the remaining timeout.
 fn outgoing(incoming: &HeaderMap, caller: &Caller, deadline: Option<Instant>) -> HeaderMap {
     let mut headers = metadata::outgoing(incoming, caller);
     deadline::write(&mut headers, deadline, Instant::now());
     headers
 }
 
+/// Buffers a request body of at most `MAX_UNARY_BYTES`.
 async fn collect(body: Body) -> Result<Bytes, Status> {
     match Limited::new(body, MAX_UNARY_BYTES).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
@@ -248,6 +258,8 @@ async fn collect(body: Body) -> Result<Bytes, Status> {
     }
 }
 
+/// Sends the call once to the manager at `addr`. Gives up at the deadline, or when that manager
+/// stops responding and another one leads.
 async fn attempt(
     context: &GatewayState,
     route: &Route,
@@ -260,6 +272,7 @@ async fn attempt(
     let channel: Channel = context.pool.get(addr).map_err(|error| {
         Failure::NotSent(Status::unavailable(format!("connection error: {error}")))
     })?;
+
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;
     *request.uri_mut() = Uri::from_static(route.method.path);
@@ -285,6 +298,7 @@ async fn attempt(
             ))));
         }
     };
+
     match outcome {
         Ok(response) => {
             let ended = (!route.is_unary()).then(|| ended(context, addr).boxed());
@@ -307,7 +321,8 @@ async fn attempt(
     }
 }
 
-/// Resolves when a forwarded stream must be ended, because it would not end by itself.
+/// Resolves when a forwarded stream must be closed, because this manager is stopping or the leader
+/// was replaced. The stream would not end by itself.
 fn ended(context: &GatewayState, addr: &str) -> impl Future<Output = Status> + Send + use<> {
     let stop = context.stop.clone();
     let replaced = leader_replaced(context.leader.clone(), context.probe.clone(), addr.to_owned());
@@ -347,7 +362,7 @@ fn full_text(error: &(dyn Error + 'static)) -> String {
     causes(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Whether the request was not sent: there was no connection, or it was closed before.
+/// Returns whether the request was never sent: the connection failed, or was closed first.
 fn was_not_sent(error: &(dyn Error + 'static)) -> bool {
     causes(error).any(|cause| {
         cause.is::<tonic::ConnectError>()
@@ -356,7 +371,8 @@ fn was_not_sent(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
-/// A leader that stops names the last call that it handles. Only later calls get this error.
+/// Returns whether the call came after the leader's graceful HTTP/2 GOAWAY. That frame names the
+/// last stream that the leader handles, and only later streams get this error.
 fn is_after_goaway(error: &h2::Error) -> bool {
     error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
 }

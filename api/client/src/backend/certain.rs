@@ -1,15 +1,17 @@
 //! Writes that are retried when the leader is lost.
 //!
-//! A manager does not retry a write that may have been carried out, and reports that. Here it is
-//! retried, because the answer shows the outcome of the first attempt: a name is taken, an object
-//! is gone, or a version is old. The stored objects then show whether the write succeeded.
+//! A manager does not retry a write that may have been executed, and reports the outcome as
+//! unknown. This client does retry it, because the second response reveals whether the first
+//! attempt took effect: the name is taken, the object is gone, or the version is stale. The stored
+//! objects then show whether the write succeeded.
 
 use skep_proto::{reason::Reason, swarmkit};
 use tonic::{Code, Response, Status};
 
 use super::Swarm;
 
-/// Attempts for a write. Each waits for a leader; more than one is seldom lost at a time.
+/// Maximum number of attempts for a write. Each attempt waits for a leader, and a cluster seldom
+/// loses more than one leader in a row.
 const ATTEMPTS_MAX: usize = 3;
 
 /// The result of the last attempt of a write.
@@ -19,7 +21,7 @@ struct Outcome<A> {
     is_repeated: bool,
 }
 
-/// Makes a write until its outcome is known.
+/// Retries a write until its outcome is known or the attempts are used up.
 async fn repeat<A, F>(mut write: impl FnMut() -> F) -> Outcome<A>
 where
     F: Future<Output = Result<Response<A>, Status>>,
@@ -33,13 +35,14 @@ where
     Outcome { answer: write().await, is_repeated: true }
 }
 
-/// Returns whether the write may have been carried out. A timeout is not retried.
+/// Returns whether the write failed with an unknown outcome and should be retried. A timeout is not
+/// retried.
 fn is_uncertain(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unknown)
         && Reason::OutcomeUnknown.is_in(status)
 }
 
-/// Defines methods that shadow those of the generated client.
+/// Defines create methods that retry, and that shadow those of the generated client.
 macro_rules! creates {
     ($($create:ident($Request:ident) -> $Response:ident { $object:ident },
        $list:ident($List:ident, $filters:ident) -> $objects:ident;)*) => {
@@ -58,6 +61,9 @@ macro_rules! creates {
                     Err(status) if is_repeated && status.code() == Code::AlreadyExists => status,
                     answer => return answer,
                 };
+
+                // The name may have been taken by an earlier attempt of this call. An object with
+                // the same name and labels counts as the one that it created.
                 let annotations = request.spec.and_then(|spec| spec.annotations);
                 let names = annotations.iter().map(|annotations| annotations.name.clone()).collect();
                 let filters = swarmkit::$filters::Filters { names, ..Default::default() };
@@ -90,6 +96,8 @@ creates! {
         list_volumes(ListVolumesRequest, list_volumes_request) -> volumes;
 }
 
+/// Defines remove methods that retry. `NOT_FOUND` after a retry counts as success, because an
+/// earlier attempt may have removed the object.
 macro_rules! removals {
     ($($remove:ident($Request:ident) -> $Response:ident;)*) => {
         impl Swarm {$(
@@ -139,6 +147,9 @@ impl Swarm {
             }
             Outcome { answer, .. } => return answer,
         };
+
+        // An earlier attempt may have caused the version conflict. The update succeeded if the
+        // stored spec is the requested one.
         let wanted =
             swarmkit::GetServiceRequest { service_id: request.service_id, ..Default::default() };
         let service = self.get_service(wanted).await?.into_inner().service;
@@ -154,8 +165,8 @@ impl Swarm {
 mod tests {
     use super::*;
 
-    /// Makes a write whose attempts fail with `answers`, and then succeed. Returns the message of
-    /// its error, whether it was repeated, and the number of attempts.
+    /// Runs a write whose attempts fail with `answers` and then succeed. Returns its error message,
+    /// whether it was retried, and the number of attempts.
     async fn outcome(answers: &[(Code, &str)]) -> (Option<String>, bool, usize) {
         let mut count = 0;
         let write = || {

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{StoredNodes, read::Machine};
 
-/// Attempts to write a node that the leader changes at the same time.
+/// Maximum number of attempts to update a node while the leader changes it concurrently.
 const ATTEMPTS_MAX: usize = 10;
 
 /// Replaces the spec of a machine. The role goes to its daemon, everything else to its engine.
@@ -18,6 +18,7 @@ pub async fn update(api: &mut impl StoredNodes, request: UpdateNodeRequest) -> R
     let Machine { node, daemon } = Machine::read(api, &request.node_id).await?;
     let mut spec = request.spec.unwrap_or_default();
     keep_pair_labels(&mut spec, &node);
+
     if let Some(daemon) = daemon {
         let role = std::mem::replace(&mut spec.desired_role, NodeRole::Worker.into());
         spec.annotations.get_or_insert_default().labels.remove(DEMOTED_LABEL);
@@ -34,6 +35,7 @@ pub async fn update(api: &mut impl StoredNodes, request: UpdateNodeRequest) -> R
             return modify_stored(api, &node.id, |stored| stored.clone_from(&spec)).await;
         }
     }
+
     let node_version = request.node_version;
     api.update_stored(UpdateNodeRequest { node_id: node.id, node_version, spec: Some(spec) }).await
 }
@@ -66,8 +68,9 @@ fn version(node: &Node) -> Option<Version> {
     node.meta.and_then(|meta| meta.version)
 }
 
-/// Removes both nodes of a machine. If the operator's name for it, `given`, is the daemon's ID, the
-/// engine stays: that is how a lost manager is removed from a machine whose containers still run.
+/// Removes both nodes of a machine. `given` is the name or ID that the operator typed. If it
+/// identifies only the daemon, the engine's node stays: that is how a lost manager is removed from
+/// a machine whose containers still run.
 pub async fn remove(
     api: &mut impl StoredNodes,
     id: &str,
@@ -82,8 +85,8 @@ pub async fn remove(
         if daemon.id.starts_with(given) && !node.id.starts_with(given) && !is_hostname {
             return api.remove_stored(request(&daemon, force)).await;
         }
-        // The leader refuses to remove a manager, and a ready node without force. Neither may leave
-        // half of the pair.
+        // The leader refuses to remove a manager, or a ready node without force. Neither refusal
+        // may leave only one node of the pair removed.
         let is_manager = daemon.manager_status.is_some()
             && daemon.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager);
         if force || !node.is_ready() || is_manager {

@@ -33,12 +33,13 @@ impl ApiError {
         self.status
     }
 
-    /// An invalid request (400).
+    /// Creates the error for an invalid request (400).
     pub fn bad_request(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// An invalid request that the stock engine does not classify, and answers with 500.
+    /// Creates the error for an invalid request that the stock engine does not classify, and
+    /// therefore answers with 500.
     pub fn unclassified(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
@@ -53,8 +54,8 @@ impl ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// An error of the daemon itself. The stock engine has no gRPC in between, so the text stands
-    /// alone.
+    /// Converts an error of the daemon itself. The message gets no `rpc error` prefix, because the
+    /// stock engine does not use gRPC for these operations.
     pub fn of_daemon(status: Status) -> ApiError {
         ApiError::new(http_status(status.code()), status.message())
     }
@@ -66,7 +67,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// Tools match on the texts, which begin as those of Go's gRPC do.
+/// Formats the message with the `rpc error` prefix of Go's gRPC library, because tools match on it.
 impl From<Status> for ApiError {
     fn from(status: Status) -> ApiError {
         // A manager that is being demoted returns this error shortly before the daemon's status

@@ -7,14 +7,14 @@ use tonic::{Code, Status};
 
 use crate::daemon::Daemon;
 
-/// The longest field. Clients choose names and paths.
+/// Length at which a field is truncated. Clients choose names and paths, so they need a limit.
 const FIELD_BYTES_MAX: usize = 400;
-/// The longest object, which may list many changes.
+/// Length at which the `object` field is truncated. It is larger because it may list many changes.
 const OBJECT_BYTES_MAX: usize = 1000;
 
-/// The result of refused calls.
+/// The `result` field of a refused call.
 pub(super) const REFUSED: &str = "refused";
-/// The action of a record that stands for missing ones.
+/// The `action` field of a placeholder for lost records.
 pub(super) const RECORDS_LOST: &str = "RecordsLost";
 
 /// A call, as [`AuditRecord`] describes it.
@@ -42,16 +42,17 @@ pub enum Outcome {
     Ok,
     /// The call was refused. The text names the missing permission or the rule.
     Refused(String),
-    /// With the kind of the error. Its text may quote the request.
+    /// The call failed. Holds only the kind of the error, because its message may quote the
+    /// request.
     Failed(String),
-    /// The client left, or the leader was lost, before the answer.
+    /// The client disconnected, or the leader was lost, before the response.
     Unknown,
-    /// Not recorded, so that one source cannot fill the log.
+    /// The call was rate-limited. It is not recorded, so that one source cannot fill the log.
     Throttled,
 }
 
 impl Outcome {
-    /// The outcome of a call that was refused with this status.
+    /// Classifies a call that was refused with this status.
     pub fn refusal(status: &Status) -> Outcome {
         match status.code() {
             Code::ResourceExhausted => Outcome::Throttled,
@@ -77,7 +78,8 @@ impl Outcome {
 }
 
 impl Record {
-    /// A call to this daemon. The user of one that is not authenticated is only a claim.
+    /// Starts the record of a call to this daemon. If the call is not authenticated, the user name
+    /// is only what the client claims.
     pub fn new(daemon: &Daemon, identity: &Identity, source: String, action: &str) -> Record {
         Record {
             manager: daemon.config().hostname.clone(),
@@ -92,7 +94,7 @@ impl Record {
         }
     }
 
-    /// The record that stands for missing ones.
+    /// Builds the placeholder for records that were lost.
     pub(super) fn gap(manager: &str, what: String) -> Record {
         Record {
             manager: manager.to_owned(),
@@ -103,7 +105,8 @@ impl Record {
         }
     }
 
-    /// The record as it is written; `None` if it is not.
+    /// Completes the record with the call's outcome, and truncates long fields. Returns `None` for
+    /// a throttled call, which is not logged.
     pub(super) fn ended(mut self, outcome: Outcome) -> Option<Record> {
         let (result, reason) = match outcome {
             Outcome::Ok => ("ok", String::new()),
@@ -113,6 +116,7 @@ impl Record {
             Outcome::Throttled => return None,
         };
         (self.result, self.reason) = (result.to_owned(), reason);
+
         let others =
             [&mut self.user, &mut self.source, &mut self.action, &mut self.stack, &mut self.reason];
         let others = others.map(|text| (text, FIELD_BYTES_MAX));

@@ -8,11 +8,11 @@ use tonic::{Code, Status};
 
 use super::NodeError;
 
-/// Whether to retry a join that was answered with this status. All other errors are final.
+/// Returns whether to retry a join that was answered with this status. All other errors are final.
 pub fn is_transient(status: &Status) -> bool {
     match status.code() {
-        // The leader could not dial back. That is a matter of this manager's address, and a retry
-        // does not change it.
+        // If the leader could not connect back, this manager's address is at fault, and a retry
+        // does not help.
         Code::Unavailable => !Reason::JoinerUnreachable.is_in(status),
         Code::Unknown => Reason::NoLeader.is_in(status),
         Code::FailedPrecondition => Reason::NotLeader.is_in(status),
@@ -22,12 +22,12 @@ pub fn is_transient(status: &Status) -> bool {
     }
 }
 
-/// Whether to retry the check of the group that precedes a join.
+/// Returns whether to retry the check of the raft group that precedes a join.
 pub fn is_transient_check(error: &NodeError) -> bool {
     matches!(error, NodeError::Join { code: Code::Unavailable, .. })
 }
 
-/// The error that the operator gets for the answer of the manager at `remote`.
+/// Converts a refusal by the manager at `remote` into the error shown to the operator.
 pub fn refused(remote: &str, status: &Status) -> NodeError {
     if let Some(original) = skep_proto::clones::original_in(status) {
         return NodeError::Clone { original: original.to_owned() };
@@ -44,7 +44,7 @@ mod tests {
 
     use super::*;
 
-    /// Each answer of a leader, with the code that it has on the wire.
+    /// Covers each response of a leader, with its gRPC code on the wire.
     #[test]
     fn a_join_is_retried_when_the_answer_may_change_soon() {
         let unreachable = MembershipError::Unhealthy {

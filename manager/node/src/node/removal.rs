@@ -60,8 +60,8 @@ fn is_manager(node: &Node) -> bool {
 /// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if
 /// not.
 ///
-/// Only the leader answers, from what is committed, so it does not matter whether the manager that
-/// is asked is behind. And a certificate that has expired gets no answer: its connection fails.
+/// Only the leader answers, and from committed state, so it does not matter whether the contacted
+/// manager lags. A node whose certificate has expired gets no answer, because its connection fails.
 pub(super) async fn removal_reason(
     managers: &dyn Managers,
     security: &SecurityConfig,

@@ -35,8 +35,9 @@ pub fn removes_all_unused(deployment: &Deployment) -> bool {
 }
 
 impl Unused {
-    /// With `prune` all such objects; otherwise only the older versions of secrets and configs that
-    /// `content` declares. `created` are those of its secrets and configs that are not stored yet.
+    /// Finds the objects that the stack no longer needs. With `prune` it finds all of them;
+    /// otherwise only older versions of the secrets and configs that `content` declares. `created`
+    /// lists the secrets and configs of `content` that are not stored yet.
     pub fn find(
         tables: &Tables,
         stack: &str,

@@ -24,8 +24,8 @@ use crate::{
     references::{by_name, container},
 };
 
-/// The spec of a service as files have it: with names in place of IDs, and role constraints as the
-/// user wrote them.
+/// Returns a service's spec in the form of a stack file: with names in place of IDs, and role
+/// constraints as the user wrote them.
 pub fn written_spec(tables: &Tables, service: &Service) -> ServiceSpec {
     let mut spec = service.spec.as_ref().map(|spec| by_name(spec, tables)).unwrap_or_default();
     if let Some(task) = spec.task.as_mut().filter(|task| Form::Role.changes_task(task)) {

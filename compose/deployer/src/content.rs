@@ -11,7 +11,7 @@ use skep_proto::{
 
 use crate::{Refused, payload::Kind, references, release::with_last_good};
 
-/// The name of a service by its spec.
+/// Returns the service name in a spec, or an empty string if there is none.
 pub fn name(spec: Option<&ServiceSpec>) -> &str {
     spec.and_then(|spec| spec.annotations.as_ref()).map_or("", |annotations| &annotations.name)
 }
@@ -27,7 +27,7 @@ pub(crate) fn specs(content: &StackContent) -> impl Iterator<Item = &ServiceSpec
     content.services.iter().flat_map(with_last_good).filter_map(|release| release.spec.as_ref())
 }
 
-/// The secrets and configs that the content declares or uses.
+/// Collects the names of the secrets and configs that the content declares or uses.
 pub(crate) fn payload_names(content: &StackContent) -> BTreeSet<(Kind, String)> {
     let (mut secrets, mut configs) = (content.secrets.clone(), content.configs.clone());
     for spec in specs(content) {
@@ -39,7 +39,7 @@ pub(crate) fn payload_names(content: &StackContent) -> BTreeSet<(Kind, String)> 
     secrets.chain(configs.into_iter().map(|name| (Kind::Config, name))).collect()
 }
 
-/// The index of each service by its name.
+/// Maps each service's name to its index in `services`.
 pub(crate) fn indexes(services: &[StackService]) -> HashMap<&str, usize> {
     services
         .iter()
@@ -95,7 +95,7 @@ pub(crate) fn start_order(services: &[StackService]) -> Result<Vec<usize>, Refus
     Err(Refused(format!("services wait for each other: {names}; change their depends_on")))
 }
 
-/// The first few texts, and how many more there are.
+/// Joins the first few texts for a message, and appends the number of omitted ones.
 pub fn listed(mut texts: Vec<String>, separator: &str) -> String {
     const NAMED_MAX: usize = 5;
     let more = texts.len().saturating_sub(NAMED_MAX);

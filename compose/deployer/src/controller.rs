@@ -65,7 +65,7 @@ struct Running {
 }
 
 impl Controller {
-    /// The controller of the stack with this name.
+    /// Creates the controller for the named stack.
     pub fn new(stack: &str) -> Controller {
         Controller { stack: stack.to_owned(), running: None, waits_for_files: false }
     }
@@ -154,13 +154,13 @@ impl Controller {
         Ok(Some(writes))
     }
 
-    /// The number of the running deployment, if a later one would end it.
+    /// Returns the number of the running deployment, if a later deployment may replace it now.
     pub fn replaceable(&self, now: Instant) -> Option<u64> {
         let Running { id: (number, _), rollout, .. } = self.running.as_ref()?;
         rollout.is_replaceable(now).then_some(*number)
     }
 
-    /// The number of the deployment that the last step was for.
+    /// Returns the number of the deployment that the controller's last step worked on.
     pub fn number(&self) -> Option<u64> {
         self.running.as_ref().map(|Running { id: (number, _), .. }| *number)
     }
@@ -175,7 +175,7 @@ impl Controller {
         self.running.as_ref().is_some_and(|running| running.has_failed)
     }
 
-    /// The author of the deployment that the last step was for.
+    /// Returns the author of the deployment that the controller's last step worked on.
     pub fn author(&self) -> Author {
         self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()
     }

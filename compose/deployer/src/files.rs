@@ -23,7 +23,8 @@ use crate::{
 /// Each manager has the files of ten deployments of each stack in its memory.
 pub const FILES_BYTES_MAX: usize = 256 << 10;
 
-/// The files, without the parts that make them too large, or only the note that they are.
+/// Drops optional parts until the files fit the size limit. If they still do not fit, returns only
+/// a marker that says so.
 pub fn within_limit(mut files: ProjectFiles) -> ProjectFiles {
     let is_too_large = |files: &ProjectFiles| files.encoded_len() > FILES_BYTES_MAX;
     if is_too_large(&files) {
@@ -41,12 +42,12 @@ pub fn within_limit(mut files: ProjectFiles) -> ProjectFiles {
     files
 }
 
-/// Why files were not kept; `None` if they were.
+/// Returns why the files were not kept, or `None` if they were.
 pub fn omission(files: &ProjectFiles) -> Option<String> {
     files.is_too_large.then(|| format!("they have more than {} KiB", FILES_BYTES_MAX >> 10))
 }
 
-/// The files of the deployment with this number, or of the newest one for 0.
+/// Returns the Compose files of the deployment with this number. 0 selects the newest deployment.
 pub fn get(
     tables: &Tables,
     stack: &str,
@@ -78,7 +79,8 @@ pub fn in_effect(newest_first: &[Record]) -> Vec<u64> {
     of_files[..count].iter().map(|deployment| deployment.number).collect()
 }
 
-/// The files that were stored with this very deployment.
+/// Reads the files stored for this deployment. Ignores those of another deployment that had the
+/// same number.
 pub(crate) fn stored(
     tables: &Tables,
     deployment: &Deployment,

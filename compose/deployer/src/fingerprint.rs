@@ -26,14 +26,15 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// The fingerprint of `data` with a new salt.
+    /// Computes the fingerprint of `data` with a new random salt.
     pub fn new(data: &[u8], rng: &mut dyn RngCore) -> Fingerprint {
         let mut salt = [0; SALT_LEN];
         rng.fill_bytes(&mut salt);
         Fingerprint::with_salt(hex(&salt), data)
     }
 
-    /// The fingerprint of other data, comparable with this one.
+    /// Computes the fingerprint of `data` with this fingerprint's salt, so that the two can be
+    /// compared.
     pub fn of_same_salt(&self, data: &[u8]) -> Fingerprint {
         Fingerprint::with_salt(self.salt.clone(), data)
     }
@@ -50,12 +51,12 @@ impl Fingerprint {
         Some(Fingerprint { salt: salt.to_owned(), digest: digest.to_owned() })
     }
 
-    /// The value of the label.
+    /// Formats the fingerprint as a label value: `SALT:DIGEST`.
     pub fn label(&self) -> String {
         format!("{}:{}", self.salt, self.digest)
     }
 
-    /// The digest, for a name.
+    /// Returns the digest without the salt, for use in an object's name.
     pub fn digest(&self) -> &str {
         &self.digest
     }

@@ -38,7 +38,7 @@ pub fn cancel(tables: &Tables, stack: &str, now: Timestamp) -> Result<Cancellati
     Ok(Cancellation { numbers, writes })
 }
 
-/// The writes that cancel an unfinished deployment.
+/// Returns the writes that mark an unfinished deployment as cancelled.
 pub fn cancel_one(
     tables: &Tables,
     mut deployment: Deployment,

@@ -32,7 +32,7 @@ pub fn with_suffix(name: &str, suffix: &str) -> String {
     format!("{}-{digest}{suffix}", &name[..end])
 }
 
-/// The first digits of the SHA-256 of `data`.
+/// Returns the first hex digits of the SHA-256 digest of `data`.
 pub fn short_digest(data: &[u8]) -> String {
     hex(&digest(&SHA256, data).as_ref()[..DIGEST_LEN / 2])
 }
@@ -42,12 +42,12 @@ pub fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-/// The name that a stored secret or config has in the file.
+/// Returns the name under which the stack file declares a stored secret or config.
 pub fn file_name_of(payload: &Payload) -> &str {
     payload.labels.get(FILE_NAME_LABEL).unwrap_or(&payload.name)
 }
 
-/// The labels that come from the file.
+/// Returns the labels that come from the stack file, without those that Skep adds.
 pub fn labels_of_file(labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let of_file = |(key, _): &(&String, &String)| !key.starts_with(OWN_LABELS);
     labels.iter().filter(of_file).map(|(key, value)| (key.clone(), value.clone())).collect()

@@ -21,7 +21,7 @@ pub struct Payload {
     pub kind: Kind,
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// Empty for a secret that a client has listed.
+    /// The content. Empty for a secret that a client has listed, because managers withhold it.
     pub data: Bytes,
     pub templating: Option<Driver>,
     /// The plugin that has the data of a secret.
@@ -38,7 +38,7 @@ pub struct StoredPayload {
 }
 
 impl Kind {
-    /// The name of this kind in messages.
+    /// Returns the word for this kind in messages.
     pub fn noun(self) -> &'static str {
         match self {
             Kind::Secret => "secret",
@@ -53,7 +53,7 @@ impl Payload {
         Some(Annotations { name, labels, ..Annotations::default() })
     }
 
-    /// The spec as a secret.
+    /// Converts the payload to the spec of a secret.
     pub fn secret_spec(&self) -> Option<SecretSpec> {
         Some(SecretSpec {
             annotations: self.annotations(),
@@ -63,7 +63,7 @@ impl Payload {
         })
     }
 
-    /// The spec as a config.
+    /// Converts the payload to the spec of a config.
     pub fn config_spec(&self) -> Option<ConfigSpec> {
         Some(ConfigSpec {
             annotations: self.annotations(),

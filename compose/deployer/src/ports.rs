@@ -29,7 +29,8 @@ pub fn blocks(service: &Service, spec: &ServiceSpec) -> bool {
     held(service).any(|port| needed(spec).any(|other| conflict(port, &other)))
 }
 
-/// The spec of `service` without the ports that `spec` needs. `None` if it names none of them.
+/// Returns the spec of `service` without the published ports that `spec` needs, or `None` if no
+/// port conflicts.
 pub fn released(service: &Service, spec: &ServiceSpec) -> Option<ServiceSpec> {
     let mut own = service.spec.clone()?;
     let ports = &mut own.endpoint.as_mut()?.ports;

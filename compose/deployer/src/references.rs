@@ -22,9 +22,9 @@ pub enum Target {
 
 /// Translates between names and IDs.
 pub trait Lookup {
-    /// The ID of the object with exactly this name.
+    /// Returns the ID of the object with exactly this name.
     fn id(&self, target: Target, name: &str) -> Option<&str>;
-    /// The name of the object with this ID.
+    /// Returns the name of the object with this ID.
     fn name(&self, target: Target, id: &str) -> Option<&str>;
 }
 
@@ -185,8 +185,8 @@ pub(crate) fn rename(
     }
 }
 
-/// The names of all networks, secrets and configs that a service refers to. Its spec must have
-/// names in place of IDs.
+/// Collects the names of all networks, secrets and configs that a service refers to. The spec must
+/// have names in place of IDs.
 pub fn names_used(spec: &ServiceSpec) -> NamesUsed {
     let (mut secrets, mut configs) = payload_names(spec);
     secrets.extend(password_secret(spec).map(str::to_owned));
@@ -207,7 +207,7 @@ pub struct NamesUsed {
     pub configs: Vec<String>,
 }
 
-/// The names of the secrets and of the configs that a service refers to.
+/// Returns the names of the secrets and of the configs that a service's container refers to.
 fn payload_names(spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
     let Some(container) = spec.container() else { return Default::default() };
     let secrets = container.secrets.iter().map(|secret| secret.secret_name.clone());
@@ -215,12 +215,12 @@ fn payload_names(spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
     (secrets.collect(), configs.collect())
 }
 
-/// The container of a task, if it runs one.
+/// Returns the container spec of a task, if it runs a container.
 pub fn container(task: &mut TaskSpec) -> Option<&mut ContainerSpec> {
     task.container_mut()
 }
 
-/// The config that holds a container's credential spec.
+/// Returns the reference to the config that holds a container's credential spec.
 fn credential_config(container: &mut ContainerSpec) -> Option<&mut String> {
     match &mut container.privileges.as_mut()?.credential_spec.as_mut()?.source {
         Some(Source::Config(config)) => Some(config),

@@ -29,7 +29,7 @@ use crate::{
 pub const NOT_IN_ROLLBACKS: &str =
     "a rollback runs no pre_start step, and does not undo what one has changed";
 
-/// The name of the service whose step this is.
+/// Returns the name of the service that this step belongs to, or `None` if the spec is not a step.
 pub(crate) fn service_of(spec: &ServiceSpec) -> Option<&str> {
     one_off::of(spec.annotations.as_ref())
         .and_then(|(purpose, service)| (purpose == Purpose::Step).then_some(service))
@@ -76,7 +76,7 @@ pub(crate) fn complete(swarm: Swarm<'_>, services: &mut [StackService]) -> Resul
     Ok(())
 }
 
-/// The steps of a service.
+/// Returns the steps in `all` that belong to `service`.
 pub(crate) fn of<'s>(
     service: &str,
     all: &'s [StackService],
@@ -84,7 +84,7 @@ pub(crate) fn of<'s>(
     all.iter().filter(move |step| step.spec.as_ref().and_then(service_of) == Some(service))
 }
 
-/// The label of a service for which these steps have run.
+/// Builds the label value that records on a service that these steps have run.
 pub(crate) fn label<'s>(steps: impl IntoIterator<Item = &'s StackService>) -> String {
     let specs = steps.into_iter().filter_map(|step| step.spec.as_ref());
     specs.map(digest).collect::<Vec<_>>().join(",")
@@ -114,7 +114,7 @@ pub(crate) fn follow_image(
     Ok(())
 }
 
-/// The specs that the services with steps will get, by name.
+/// Returns the new specs of the services that have steps, by name.
 pub(crate) fn services_with_steps(
     swarm: Swarm<'_>,
     services: &[StackService],
@@ -154,7 +154,8 @@ fn share_image(service: &mut ServiceSpec, step: &mut ServiceSpec) {
     }
 }
 
-/// The task of a spec, without what changes from one deployment of it to the next.
+/// Returns the task spec without the fields that change on every deployment: registry credentials
+/// and `force_update`.
 fn plain_task(spec: &ServiceSpec) -> TaskSpec {
     let mut spec = spec.clone();
     take_credentials(&mut spec);

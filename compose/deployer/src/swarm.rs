@@ -23,9 +23,9 @@ use crate::{
 /// The state of the swarm at one time.
 #[derive(Clone, Copy)]
 pub struct Swarm<'s> {
-    /// Its objects. Secrets lack their data if a client has listed them.
+    /// The swarm's objects. Secrets lack their data if a client has listed them.
     pub tables: &'s Tables,
-    /// How many tasks a global service or job should have.
+    /// Returns how many tasks a global service or job should have.
     pub desired_tasks: &'s (dyn Fn(&Service) -> u64 + Sync),
     /// Returns the state of a service's sites, as visitors see them.
     pub sites: &'s (dyn Fn(&Service) -> SiteState + Sync),
@@ -38,14 +38,14 @@ pub enum SiteState {
     Unchecked,
     /// The present tasks have not answered yet.
     Pending,
-    /// They have.
+    /// The sites have answered from the current tasks.
     Answers,
     /// A node has confirmed this failure, such as `shop.example.org answers 500`.
     Fails(String),
 }
 
 impl<'s> Swarm<'s> {
-    /// The service with this name, in any case.
+    /// Finds a service by name, ignoring case.
     pub(crate) fn service(&self, name: &str) -> Option<&'s Arc<Service>> {
         self.tables.find_one(By::Name(name.to_owned()))
     }
@@ -78,7 +78,7 @@ impl<'s> Swarm<'s> {
         tasks.into_iter().flatten().map(|task| &**task)
     }
 
-    /// How far a service has converged.
+    /// Assesses how far a service has converged.
     pub(crate) fn progress(&self, service: &Service, operation: Operation) -> Progress {
         let observed = Observed {
             service: Some(service),
@@ -90,12 +90,12 @@ impl<'s> Swarm<'s> {
     }
 }
 
-/// The stack that an object belongs to.
+/// Returns the name of the stack that an object belongs to.
 pub fn stack_of(object: &impl Object) -> Option<&str> {
     object.annotations()?.labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The objects of a stack, ordered by name.
+/// Lists the objects of type `T` in a stack, ordered by name.
 pub(crate) fn of_stack<'t, T: Object>(tables: &'t Tables, stack: &str) -> Vec<&'t Arc<T>> {
     let is_own = |object: &&Arc<T>| stack_of(&***object) == Some(stack);
     let mut objects: Vec<_> = tables.all::<T>().filter(is_own).collect();
@@ -103,21 +103,22 @@ pub(crate) fn of_stack<'t, T: Object>(tables: &'t Tables, stack: &str) -> Vec<&'
     objects
 }
 
-/// The services of a stack, ordered by name. One-off jobs are no part of its state.
+/// Lists the services of a stack, ordered by name. One-off jobs are left out, because they are not
+/// part of the stack's state.
 pub(crate) fn lasting_services<'t>(tables: &'t Tables, stack: &str) -> Vec<&'t Arc<Service>> {
     let mut services = of_stack::<Service>(tables, stack);
     services.retain(|service| purpose_of_service(service).is_none());
     services
 }
 
-/// The secrets and configs of a stack.
+/// Lists the secrets and configs of a stack.
 pub(crate) fn payloads_of_stack(tables: &Tables, stack: &str) -> Vec<StoredPayload> {
     let secrets = of_stack::<Secret>(tables, stack).into_iter().map(|s| Secret::clone(s).into());
     let configs = of_stack::<Config>(tables, stack).into_iter().map(|c| Config::clone(c).into());
     secrets.chain(configs).collect()
 }
 
-/// The name of an object.
+/// Returns the name of an object, or an empty string if it has none.
 pub(crate) fn name_of(object: &impl Object) -> &str {
     object.annotations().map_or("", |annotations| &annotations.name)
 }

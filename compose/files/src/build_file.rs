@@ -23,7 +23,7 @@ pub struct BuildFile {
 }
 
 impl Project {
-    /// The file for the builds of the active services.
+    /// Generates the Compose file that builds the images of the active services.
     pub fn build_file(&self) -> Result<BuildFile, Error> {
         let root = Entry::root(&self.tree);
         let mapping = |map| Node::new(self.tree.location.clone(), Value::Map(map));

@@ -13,9 +13,9 @@ use crate::{
 /// A service whose image is built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Build {
-    /// Its name in the file.
+    /// The service's key in the file.
     pub key: String,
-    /// Its `platform`.
+    /// The service's `platform` field.
     pub platform: Option<String>,
     /// Whether `build` has `platforms`.
     pub lists_platforms: bool,
@@ -35,7 +35,7 @@ impl Build {
 }
 
 impl Project {
-    /// The builds of the active services, in a project of this name.
+    /// Lists the builds of the active services. `project` is the project's name.
     pub fn builds(&self, project: &str) -> Result<Vec<Build>, Error> {
         let Some(services) = Entry::root(&self.tree).get("services") else { return Ok(Vec::new()) };
         let mut builds = Vec::new();

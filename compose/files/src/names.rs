@@ -11,14 +11,15 @@ use aws_lc_rs::digest::{SHA256, digest};
 pub const DNS_LABEL_LENGTH_MAX: usize = 63;
 /// The names of secrets and configs have the same limit, and volumes stay readable within it.
 const NAME_LENGTH_MAX: usize = 64;
-/// With 40 bits, two of a thousand files that have one name collide in one of two million projects.
+/// Length of the digest that makes a name unique. With 40 bits, a project with a thousand files of
+/// the same name has a collision with a chance of one in two million.
 const DIGEST_BYTES: usize = 5;
 
 pub fn is_dns_label_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '-' | '_')
 }
 
-/// The name of the service or network under `key`. Dots become dashes.
+/// Builds the name of the service or network under `key`, as a valid DNS label. Dots become dashes.
 pub fn dns_label(stack: &str, key: &str) -> String {
     let name = format!("{stack}_{}", key.replace('.', "-"));
     let is_valid = name.len() <= DNS_LABEL_LENGTH_MAX
@@ -27,25 +28,25 @@ pub fn dns_label(stack: &str, key: &str) -> String {
     if is_valid { name } else { unique(stack, key, key, DNS_LABEL_LENGTH_MAX) }
 }
 
-/// The secret or config for a file of the project.
+/// Builds the name of the secret or config that holds a file of the project.
 pub fn payload(stack: &str, path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     unique(stack, &name, &path.to_string_lossy(), NAME_LENGTH_MAX)
 }
 
-/// The volume for a folder of the project.
+/// Builds the name of the volume that holds a folder of the project.
 pub fn folder_volume(stack: &str, path: &Path) -> String {
     let path = path.to_string_lossy();
     unique(stack, &path, &format!("folder {path}"), NAME_LENGTH_MAX)
 }
 
-/// The volume that holds a single file of the project.
+/// Builds the name of the volume that holds a single file of the project.
 pub fn file_volume(stack: &str, path: &Path) -> String {
     let path = path.to_string_lossy();
     unique(stack, &path, &format!("file {path}"), NAME_LENGTH_MAX)
 }
 
-/// The volume that takes the place of an anonymous one. `slot` is a number or a template.
+/// Builds the name of the volume that replaces an anonymous one. `slot` is a number or a template.
 pub fn anonymous_volume(stack: &str, service: &str, target: &Path, slot: &str) -> String {
     let name = format!("{service} {}", target.to_string_lossy());
     format!("{}-{slot}", unique(stack, &name, &name, NAME_LENGTH_MAX))

@@ -36,7 +36,7 @@ pub struct Project {
 }
 
 impl Project {
-    /// The active profiles that no service has.
+    /// Returns the active profiles that no service belongs to.
     pub fn unused_profiles(&self) -> &[String] {
         &self.unused_profiles
     }
@@ -49,12 +49,12 @@ impl Project {
         names
     }
 
-    /// The name that the files give to the application.
+    /// Returns the top-level `name` of the merged files.
     pub fn name(&self) -> Option<&str> {
         self.tree.get("name")?.as_text()
     }
 
-    /// The warnings, sorted by file and line.
+    /// Returns the warnings, sorted by file and line.
     pub fn notes(&self) -> &[Note] {
         &self.notes
     }
@@ -65,7 +65,8 @@ impl Project {
         &self.relative_binds
     }
 
-    /// The merged file. It can be read from anywhere, since its paths are absolute.
+    /// Serializes the merged file. The result works from any folder, because its paths are
+    /// absolute.
     pub fn to_yaml(&self) -> String {
         to_yaml(&self.tree)
     }

@@ -30,7 +30,7 @@ impl ProxyFile<'_> {
     /// log grows until the disk is full.
     pub const ACCESS_LOG_DRIVER: &'static str = "local";
 
-    /// The file, for `stack deploy`.
+    /// Renders the proxy's Compose file for `stack deploy`.
     pub fn text(&self) -> String {
         let ProxyFile { image, constraints, settings, auto_update, mtu } = self;
         let quoted = |value: Value| value.to_string().replace('$', "$$");

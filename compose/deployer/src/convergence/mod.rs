@@ -35,7 +35,8 @@ pub use self::{
 };
 use crate::steps::NOT_IN_ROLLBACKS;
 
-/// How long tasks have to run on when the spec does not say: what the managers take then.
+/// How long new tasks are monitored for failures if the spec does not say. The managers use the
+/// same default.
 const MONITOR: Duration = Duration::from_secs(5);
 
 /// The operation that is waited for: a rollback succeeds, unless an update was asked for.
@@ -53,7 +54,7 @@ pub struct Observed<'o> {
     pub service: Option<&'o Service>,
     /// All its tasks.
     pub tasks: Vec<&'o Task>,
-    /// How many tasks the managers want. Called only where that follows from the nodes.
+    /// Returns the desired number of tasks. Called only if that number depends on the nodes.
     pub desired: &'o dyn Fn() -> u64,
     /// Finds a node by its ID.
     pub node: &'o dyn Fn(&str) -> Option<&'o Node>,
@@ -81,7 +82,7 @@ pub struct Progress {
     pub wanted: u64,
     /// How many tasks of the present spec run.
     pub running: u64,
-    /// How many have exited with code 0, and have no successor.
+    /// How many tasks have exited with code 0 and have no successor.
     pub completed: u64,
     /// Whether one of these is a server, which a deployment starts again.
     pub has_stopped_server: bool,
@@ -93,7 +94,8 @@ impl Progress {
         self.running > 0 && self.failures == 0
     }
 
-    /// How long the service may make no progress by design, which a deadline does not count.
+    /// Returns how long the service is expected to make no progress. A deadline does not count this
+    /// time.
     pub fn allowed_pause(&self, spec: &ServiceSpec) -> Duration {
         match self.convergence {
             // After a crash, the watch is longer than the spec says.
@@ -102,7 +104,7 @@ impl Progress {
         }
     }
 
-    /// The error of the first task that is failing or unschedulable; empty if there is none.
+    /// Returns the error of the first failing or unschedulable task, or an empty string.
     pub fn trouble(&self) -> &str {
         let mut troubles = self.slots.iter().map(|slot| slot.trouble.as_str());
         troubles.find(|trouble| !trouble.is_empty()).unwrap_or_default()
@@ -123,14 +125,14 @@ pub struct SlotProgress {
 /// Whether it is over.
 #[derive(Debug, Default, PartialEq)]
 pub enum Convergence {
-    /// Not yet.
+    /// The service has not converged yet.
     #[default]
     Pending,
-    /// As the spec says; it counts when it stays so for this long.
+    /// The tasks match the spec. The service counts as converged once that has lasted for `verify`.
     Converged { verify: Duration },
     /// The canaries run, and the update waits for the operator.
     AwaitsPromotion,
-    /// Not as the spec says, and nothing is left that could change it.
+    /// The tasks do not match the spec, and nothing is pending that could change that.
     Stuck(String),
     /// The service will not converge.
     Failed(String),
@@ -369,7 +371,7 @@ fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Pro
     }
 }
 
-/// The progress of a canary step, which the managers judge.
+/// Adapts the progress to the canary step of an update, whose outcome the managers decide.
 fn of_canary_step(
     mut counted: Progress,
     observed: &Observed<'_>,
@@ -459,7 +461,7 @@ fn with_update_status(
     Progress { headline, convergence, ..counted }
 }
 
-/// How long new tasks are watched for failures.
+/// Returns how long new tasks are monitored for failures.
 fn monitor(config: Option<&UpdateConfig>) -> Duration {
     let given = config.and_then(|c| c.monitor).and_then(|m| Duration::try_from(m).ok());
     given.filter(|m| !m.is_zero()).unwrap_or(MONITOR)
@@ -473,13 +475,13 @@ fn has_failed(task: &Task) -> bool {
     matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
 }
 
-/// The task is to run, and has not ended.
+/// Returns whether the task is meant to run and has not ended.
 fn is_wanted(task: &Task) -> bool {
     task.desired_state() <= TaskState::Running && state_of(task) <= TaskState::Running
 }
 
-/// The task is what the service asks for now. A change of where tasks may run leaves those alone
-/// that may stay.
+/// Returns whether the task matches the service's current spec. A change of placement alone does
+/// not make a task outdated if it may stay on its node.
 fn is_current(task: &Task, service: &Service, spec: &ServiceSpec) -> bool {
     if task.spec_version.is_some() && task.spec_version == service.spec_version {
         return true;

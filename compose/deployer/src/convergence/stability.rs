@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use super::Convergence;
 
-/// How long nothing may be left to start before that counts as final. A task that will start again
-/// has its successor in the same commit that ends it, so this only spans two commits, with room for
-/// a busy leader.
+/// How long a service must be stuck, with no task left to start, before that counts as final. A
+/// task that will restart gets its successor in the commit that ends it, so this only has to span
+/// two commits, with room for a busy leader.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Since when the service has been converged, or stuck, without a break.
@@ -18,8 +18,8 @@ pub struct Stability {
 }
 
 impl Stability {
-    /// How long it has to stay as it is until that counts; `None` for what does not count however
-    /// long it lasts.
+    /// Records the current state, and returns how much longer it must last to count as final.
+    /// Returns `None` for a state that is not timed.
     pub fn left(&mut self, convergence: &Convergence, now: Instant) -> Option<Duration> {
         let (good, needed) = match convergence {
             Convergence::Converged { verify } => (true, *verify),
@@ -37,7 +37,7 @@ impl Stability {
         Some(needed.saturating_sub(now - since))
     }
 
-    /// The time at which the wait ends.
+    /// Returns the time at which the current state will have lasted long enough.
     pub fn over_at(&self, now: Instant) -> Option<Instant> {
         // Never in the past: what is over was handled.
         self.since.map(|(_, since, needed)| (since + needed).max(now + Duration::from_millis(1)))

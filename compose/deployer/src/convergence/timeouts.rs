@@ -13,7 +13,7 @@ use super::{Progress, monitor};
 pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
 /// A task that has failed so often has not just started before what it needs.
 const FAILURES_MAX: usize = 3;
-/// How long a service whose tasks keep failing may take to converge all the same.
+/// How long a service whose tasks keep failing may still take to converge.
 const FAILING_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a job whose tasks keep failing may still take to complete. It fails sooner than a
 /// service, because others wait for it.
@@ -44,7 +44,7 @@ impl Timeouts {
         self.ready_max > before
     }
 
-    /// The error of a service whose tasks have been failing for too long.
+    /// Returns an error message if the service's tasks have been failing for too long.
     pub fn failure(&self, progress: &Progress, is_job: bool, now: Instant) -> Option<String> {
         let timeout = if is_job { FAILING_JOB_TIMEOUT } else { FAILING_TIMEOUT };
         let is_over = now - self.failing_since? >= timeout && !progress.trouble().is_empty();
@@ -58,7 +58,7 @@ impl Timeouts {
     }
 }
 
-/// How long an update to this spec, or its rollback, may pause by design.
+/// Returns the longest pause that an update to this spec, or its rollback, is configured to make.
 pub fn configured_pause(spec: &ServiceSpec) -> Duration {
     let pause = |config: &UpdateConfig| {
         let delay = config.delay.and_then(|delay| Duration::try_from(delay).ok());

@@ -21,7 +21,7 @@ use crate::{
 
 /// The number of a deployment, in a label of each of its configs.
 const NUMBER_LABEL: &str = "skep.stack.deployment";
-/// Which part of the deployment a config has: `1/2`.
+/// The label that says which part of a deployment a config holds, such as `1/2`.
 const PART_LABEL: &str = "skep.stack.part";
 const STATE_LABEL: &str = "skep.stack.state";
 const ORIGIN_LABEL: &str = "skep.stack.origin";
@@ -56,7 +56,7 @@ impl Configs {
         is_whole.then(|| Packed(self.0.iter().map(|config| config.payload.data.clone()).collect()))
     }
 
-    /// The state in their labels.
+    /// Reads the deployment's state from the labels of its configs.
     pub fn state(&self) -> DeploymentState {
         let word = self.label(STATE_LABEL);
         STATES
@@ -94,7 +94,7 @@ pub fn is_copy(payload: &Payload) -> bool {
     payload.labels.contains_key(NUMBER_LABEL)
 }
 
-/// The first config of a deployment.
+/// Finds the config that holds the first part of a deployment.
 pub fn first(tables: &Tables, deployment: &Deployment) -> Option<StoredPayload> {
     let found = tables.find_one::<Config>(By::Name(name(deployment)))?;
     Some(Config::clone(found).into())
@@ -122,7 +122,7 @@ fn name(deployment: &Deployment) -> String {
     with_suffix(&deployment.stack, &format!(".deployment-{}", deployment.number))
 }
 
-/// Which part a config is, and of how many.
+/// Parses a config's part label into the part's number and the total number of parts.
 fn part_of(config: &StoredPayload) -> Option<(usize, usize)> {
     let (part, count) = config.payload.labels.get(PART_LABEL)?.split_once('/')?;
     Some((part.parse().ok()?, count.parse().ok()?))

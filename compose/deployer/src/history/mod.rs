@@ -64,7 +64,7 @@ pub struct History {
     pub(crate) damaged: Vec<u64>,
 }
 
-/// The word for a state, as `skep stack history` prints it.
+/// Returns the name of a state, as `skep stack history` prints it.
 pub fn state_word(state: DeploymentState) -> &'static str {
     match state {
         DeploymentState::Queued => "queued",
@@ -81,7 +81,7 @@ pub fn is_unfinished(deployment: &Deployment) -> bool {
     matches!(deployment.state(), DeploymentState::Queued | DeploymentState::Started)
 }
 
-/// The typed deployments of a stack, the oldest first. Damaged ones are skipped, so that they do
+/// Lists the typed deployments of a stack, oldest first. Damaged ones are skipped, so that they do
 /// not block the stack. Fails if a newer version has written a deployment or a part of its content.
 pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment>, ReadError> {
     skep_records::check_versions::<DeploymentPart>(tables, &[stack])?;
@@ -140,7 +140,7 @@ impl Record {
         !self.is_typed && !is_unfinished(&self.deployment)
     }
 
-    /// Its content. `None` if that is missing or damaged.
+    /// Unpacks and caches the deployment's content. Returns `None` if it is missing or damaged.
     pub fn content(&self, tables: &Tables) -> Option<&StackContent> {
         self.content.get_or_init(|| self.packed(tables)?.unpack()).as_ref()
     }
@@ -245,7 +245,7 @@ impl History {
         }
     }
 
-    /// The deployment with this number, or the newest one for 0.
+    /// Finds the deployment with this number. 0 selects the newest deployment.
     pub(crate) fn find(&self, stack: &str, number: u64) -> Result<&Record, Refused> {
         if self.records.is_empty() {
             return Err(Refused(format!(

@@ -28,7 +28,7 @@ impl Packed {
         Packed((0..parts).map(|part| packed.slice(end(part)..end(part + 1))).collect())
     }
 
-    /// The stored parts of a deployment. `None` if one is missing.
+    /// Reads the stored parts of a deployment's content. Returns `None` if a part is missing.
     pub fn read(tables: &Tables, deployment: &Deployment) -> Option<Packed> {
         let part = |index| {
             let key = part_key(&deployment.stack, &deployment.content_digest, index);

@@ -23,7 +23,7 @@ pub struct Checked<'s> {
     pub others: Vec<&'s std::sync::Arc<Service>>,
     /// The steps that are not deployed. They are always removed.
     pub old_steps: Vec<&'s std::sync::Arc<Service>>,
-    /// For each port that moves, the names of its next and of its present service.
+    /// For each port that moves between services, the names of its new and its current service.
     pub port_moves: Vec<(&'s str, &'s str)>,
 }
 

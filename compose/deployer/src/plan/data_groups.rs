@@ -21,7 +21,7 @@ use crate::{Refused, content::listed};
 /// The record of a deployment is written again with each step.
 const MEMBERS_BYTES_MAX: usize = 256 << 10;
 
-/// The services that join a group, leave one, or change their data in it.
+/// Returns the specs of the services that join a data group, leave one, or change their data in it.
 pub fn changed_members(changes: &[ServiceChange]) -> Result<Vec<ServiceSpec>, Refused> {
     let changed = changes.iter().filter_map(|change| {
         let (old, new) = (change.old.as_ref(), change.new.as_ref()?);

@@ -19,9 +19,9 @@ use crate::{
 
 /// A planned deployment of new images.
 pub struct NewImages {
-    /// Its number.
+    /// The number of the new deployment.
     pub number: u64,
-    /// They queue it.
+    /// The writes that queue the deployment.
     pub writes: Vec<Write>,
 }
 

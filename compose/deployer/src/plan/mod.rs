@@ -127,13 +127,13 @@ pub fn plan(
 /// The user who submits a deployment. The default is root.
 #[derive(Clone, Debug, Default)]
 pub struct Author {
-    /// Empty for root.
+    /// The user's name. Empty for root.
     pub name: String,
     /// Whether each spec must pass the policy of the stack.
     pub is_restricted: bool,
 }
 
-/// Like [`plan`], for a deployment of this author.
+/// Plans a deployment like [`plan`], on behalf of `author`.
 pub fn plan_for(
     author: Author,
     swarm: Swarm<'_>,
@@ -144,7 +144,8 @@ pub fn plan_for(
     plan_as(Planner::Client, author, None, swarm, request, now, rng)
 }
 
-/// Like [`plan_for`], on the leader. The deployment depends on the rights of `submitter`.
+/// Plans a deployment like [`plan_for`], but on the leader. The deployment depends on the
+/// permissions of `submitter`.
 pub fn plan_submitted(
     author: Author,
     submitter: Option<Submitter>,
@@ -321,12 +322,12 @@ fn plan_as(
     Ok(Plan { changes, writes, new_objects, credentials })
 }
 
-/// How the services of a plan get their next specs.
+/// Returns whether the plan applies its specs as an update or, in a rollback, as a revert.
 pub fn spec_change(plan: &DeploymentPlan) -> SpecChange {
     if plan.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert }
 }
 
-/// The writes for networks, secrets and configs.
+/// Builds the writes for the networks, secrets and configs of a plan.
 fn plan_objects(versions: &[Version], changes: &mut DeploymentPlan) -> (Vec<Write>, NewObjects) {
     let (mut writes, mut new_objects) = (Vec::new(), NewObjects::default());
     let created = changes.networks.iter().filter(|change| change.action() == ChangeAction::Create);

@@ -24,7 +24,7 @@ use crate::{
     swarm::{name_of, stack_of},
 };
 
-/// The name of a network by its spec.
+/// Returns the network name in a spec, or an empty string if there is none.
 pub fn name(spec: &NetworkSpec) -> &str {
     spec.annotations.as_ref().map_or("", |annotations| &annotations.name)
 }
@@ -186,7 +186,8 @@ fn obstacle(tables: &Tables, scope: &Scope<'_>, live: &Network) -> Option<String
         .then(|| "a node with one of its tasks is down; start or remove that node first".to_owned())
 }
 
-/// The managers would refuse the new network only when its services are gone.
+/// Checks that the replacement for `live` overlaps no other network. The managers would refuse it
+/// only after its services have been removed.
 fn check_subnets(tables: &Tables, live: &Network, spec: &NetworkSpec) -> Result<(), Refused> {
     let mut taken = Vec::new();
     for other in tables.all::<Network>().filter(|other| other.id != live.id) {
@@ -208,7 +209,8 @@ fn without_stack(spec: &NetworkSpec) -> NetworkSpec {
     spec
 }
 
-/// The managers compare a new network only with those that exist.
+/// Adds the subnets of a new network to `subnets`, and refuses one that overlaps. The managers
+/// compare a new network only with existing ones, not with other planned ones.
 fn add_subnets<'s>(
     spec: &'s NetworkSpec,
     subnets: &mut Vec<(IpNet, &'s str)>,

@@ -248,7 +248,8 @@ fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Op
     has_fix.then_some(live)
 }
 
-/// The stack as it is, with what only the file of the `last` deployment has said.
+/// Builds the content of the stack as it runs now. The declared secrets and configs come from the
+/// `last` deployment, because only its file lists them.
 pub fn live_content(
     tables: &Tables,
     stack: &str,

@@ -18,7 +18,8 @@ use crate::{
     release::Releases,
 };
 
-/// The content of a file, whose services refer to the present versions of its secrets and configs.
+/// Converts a stack file to content whose services refer to the current versions of its secrets and
+/// configs.
 pub fn from_file(
     planner: Planner,
     tables: &Tables,
@@ -78,7 +79,8 @@ pub fn or_of_older_client(
     lists.map(|list| FileChange { wanted: Some(list.clone()), ..FileChange::default() }).collect()
 }
 
-/// The deployment that a rollback returns to, and its content.
+/// Finds the deployment that a rollback returns to, and its content. 0 selects the target of an
+/// undo.
 pub fn from_history<'h>(
     tables: &'h Tables,
     stack: &'h str,

@@ -139,7 +139,7 @@ impl Version {
         matches!(self.action, ChangeAction::Create | ChangeAction::Replace)
     }
 
-    /// The write that it needs.
+    /// Returns the write that creates or relabels this version, or `None` if it is unchanged.
     pub fn write(&self) -> Option<Write> {
         match self.action {
             ChangeAction::Keep => None,
@@ -150,7 +150,7 @@ impl Version {
         }
     }
 
-    /// The entry in the plan.
+    /// Builds the plan's entry for this version.
     pub fn change(&self) -> PayloadChange {
         PayloadChange {
             action: self.action.into(),
@@ -162,7 +162,7 @@ impl Version {
     }
 }
 
-/// The entry in the plan for an object that is removed.
+/// Builds the plan's entry for a secret or config that is removed.
 pub fn removal(payload: &Payload) -> PayloadChange {
     PayloadChange {
         action: ChangeAction::Remove.into(),

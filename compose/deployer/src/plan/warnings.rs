@@ -20,7 +20,7 @@ use crate::{Swarm, content::listed, losses, stack_of, steps::is_step, swarm::nam
 /// Warnings about single services; `skep doctor` has the others.
 const WARNINGS_MAX: usize = 20;
 
-/// The warnings for the services that a deployment creates or changes.
+/// Collects the warnings about the services that a deployment creates or changes.
 pub fn warnings(swarm: Swarm<'_>, stack: &str, changes: &[ServiceChange]) -> Vec<String> {
     let data = DataWarnings::new(swarm.tables, changes.iter().flat_map(|change| &change.new));
     let services = swarm.tables.all::<Service>().map(|service| &**service);
@@ -76,7 +76,7 @@ fn of_specs(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> impl Iterator
     })
 }
 
-/// The warning for host names that no service of the swarm has after all these changes.
+/// Returns a warning if the changes leave host names that no service in the swarm serves any more.
 pub fn lost_sites(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String> {
     let changed = changes.iter().filter(|change| change.action() != ChangeAction::Keep);
     let names: BTreeSet<&str> = changed.map(|change| change.name.as_str()).collect();

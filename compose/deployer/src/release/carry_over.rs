@@ -51,7 +51,8 @@ impl Releases<'_> {
         deployment.left = (applied as u32..content.services.len() as u32).collect();
     }
 
-    /// The release to return to, unless the service shows that its `current` one works.
+    /// Returns the last release that worked, as a rollback target. Returns `None` if that is the
+    /// `current` release, or if the service shows that `current` works.
     fn last_good(
         &self,
         swarm: Swarm<'_>,
@@ -67,7 +68,8 @@ impl Releases<'_> {
         if is_same(good, current) { None } else { Some(good.clone()) }
     }
 
-    /// The steps that have run for a release, or else the last ones that have worked.
+    /// Returns the `pre_start` steps that have run for a release, or else the last ones that
+    /// worked.
     pub fn steps_of(&self, release: &StackService) -> Vec<StackService> {
         let service = name(release.spec.as_ref());
         let done = release.spec.as_ref().and_then(|spec| labels::text(spec, PRE_START_DONE));

@@ -46,13 +46,13 @@ pub struct Step {
 /// Whether the running deployment of a stack counts as running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Running {
-    /// As it is stored.
+    /// The running deployment continues, as its stored state says.
     Continues,
-    /// Its failure is about to be stored.
+    /// The running deployment has failed, but that is not stored yet.
     HasFailed,
 }
 
-/// The label that changes with the files that a container sees in its volumes.
+/// Returns the container label that changes whenever the project files in its volumes change.
 pub fn label(task: Option<&TaskSpec>) -> Option<&String> {
     task?.container()?.labels.get(FILES_DIGEST)
 }
@@ -104,7 +104,8 @@ pub(crate) fn has_replaced_volume(
     Ok(false)
 }
 
-/// The indexes of the services that a deployment applies, and that see one of these paths.
+/// Returns the indexes of the services that a deployment applies and whose mounts of `volume`
+/// include one of `paths`.
 pub fn seeing(
     deployment: &Deployment,
     services: &[StackService],
@@ -123,7 +124,8 @@ pub fn seeing(
         .collect()
 }
 
-/// The lists for the volumes that do not have the files of the releases which their services run.
+/// Returns the file lists for the volumes whose files do not match the releases that their services
+/// run.
 pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeFiles>, Refused> {
     let mut stored = volume_files::of_stack(tables, stack)?;
     stored.retain(|list| !list.release.is_empty());
@@ -153,9 +155,9 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
     Ok(due)
 }
 
-/// The files of the newest deployment whose services all run its release. If they run releases of
-/// several, those of the last deployment that has worked. `continuing` is the number of the running
-/// one.
+/// Returns the files that `volume` should have: those of the newest deployment whose services all
+/// run its release. If they run releases of several deployments, the last deployment that worked
+/// decides. `continuing` is the number of the running deployment.
 pub(super) fn wanted(
     tables: &Tables,
     begun: &[&Record],
@@ -233,7 +235,7 @@ pub(crate) fn attach(changes: &mut [FileChange], services: &mut [StackService]) 
     }
 }
 
-/// The files that the leader has given the volumes of a spec.
+/// Lists the files that the leader has put into the volumes that a spec mounts.
 pub(super) fn in_volumes_of(tables: &Tables, stack: &str, spec: &ServiceSpec) -> Vec<VolumeFiles> {
     let mut lists: Vec<VolumeFiles> = Vec::new();
     for mount in mounts(spec.task.as_deref()) {
@@ -359,7 +361,7 @@ pub(super) fn list<'r>(release: &'r StackService, volume: &str) -> Option<&'r [V
     release.volume_files.iter().find(|list| list.volume == volume).map(|list| &list.files[..])
 }
 
-/// The services that a deployment applies and that mount the volume, with their indexes.
+/// Returns the services that a deployment applies and that mount the volume, with their indexes.
 pub(super) fn users<'s>(
     deployment: &Deployment,
     services: &'s [StackService],
@@ -380,7 +382,8 @@ pub(super) fn task(release: &StackService) -> Option<&TaskSpec> {
     release.spec.as_ref()?.task.as_deref()
 }
 
-/// The files without the traces of an interrupted change.
+/// Removes the traces of an interrupted change from a file list: pending digests, and files that
+/// have only those.
 fn settled<'f>(files: impl Iterator<Item = &'f VolumeFile>) -> impl Iterator<Item = VolumeFile> {
     let known = files.filter(|file| file.pending_digests.is_empty() || !file.digest.is_empty());
     known.map(|file| VolumeFile { pending_digests: Vec::new(), ..file.clone() })
@@ -390,7 +393,7 @@ fn bare(volume: &str, files: Vec<VolumeFile>) -> VolumeFiles {
     VolumeFiles { volume: volume.to_owned(), files, ..VolumeFiles::default() }
 }
 
-/// The list to store when a volume has got these files.
+/// Builds the file list to store once a volume has received these files.
 fn of_release(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     let list = bare("", files.to_vec());
     let release = short_digest(&list.encode_to_vec()).into();

@@ -35,7 +35,7 @@ pub(super) fn set(spec: &mut ServiceSpec, image: &str) {
     }
 }
 
-/// The image of a release as a user has deployed it.
+/// Returns the image that a user deployed for a release, before any automatic image update.
 pub(super) fn deployed(release: &StackService) -> &str {
     match release.deployed_image.as_str() {
         "" => image(release.spec.as_ref()),
@@ -67,8 +67,8 @@ fn is_of_same_tag(old: &str, new: &str) -> bool {
 }
 
 impl Releases<'_> {
-    /// The indexes of the services of a file that ask for no new digest: they have none, or the one
-    /// that runs, or the one that ran when the client has `named` them.
+    /// Returns the indexes of the services in a file that ask for no new image digest. Such a
+    /// service has no digest, the one that runs, or the one that ran when the client `named` it.
     pub fn kept_images(swarm: Swarm<'_>, services: &[StackService], named: &[String]) -> Vec<u32> {
         let mut kept = Vec::new();
         for (index, release) in (0..).zip(services) {
@@ -143,8 +143,9 @@ impl Releases<'_> {
         }
     }
 
-    /// The image that updates have replaced with the one in the spec; empty if a user has deployed
-    /// that. An update that has failed does not count, so that a rollback undoes it.
+    /// Returns the image that automatic updates have replaced with the one in `spec`, or an empty
+    /// string if a user deployed the latter. A failed update does not count, so that a rollback
+    /// undoes it.
     pub(super) fn image_before_updates(&self, spec: &ServiceSpec) -> String {
         let found = self.recorded(name(Some(spec))).iter().find(|recorded| {
             let is_failed_update = recorded.deployment.origin == IMAGE_ORIGIN

@@ -81,8 +81,9 @@ impl<'h> Releases<'h> {
         Ok(())
     }
 
-    /// The indexes of the services that stay stopped. A user's deployment starts those that it
-    /// names, and an undo those that it changes. An update of images starts none.
+    /// Returns the indexes of the services that stay stopped. A user's deployment starts the
+    /// services that it names, and an undo starts those that it changes. An image update starts
+    /// none.
     fn stopped(
         &self,
         swarm: Swarm<'_>,
@@ -102,7 +103,8 @@ impl<'h> Releases<'h> {
         stopped
     }
 
-    /// The releases that the services have now, ordered by name. Steps are no part of them.
+    /// Returns the current releases of the stack's services, ordered by name. `pre_start` steps are
+    /// not included.
     pub fn current(&self) -> Vec<StackService> {
         let services = lasting_services(self.tables, self.stack);
         services.into_iter().map(|service| self.of_service(service)).collect()
@@ -115,7 +117,7 @@ impl<'h> Releases<'h> {
             .is_some_and(|content| are_same(&content.services, &self.current()))
     }
 
-    /// The release that a service has now.
+    /// Builds the current release of a live service.
     fn of_service(&self, service: &Service) -> StackService {
         let mut spec = written_spec(self.tables, service);
         take_credentials(&mut spec);
@@ -194,7 +196,7 @@ pub(crate) fn is_same(one: &StackService, other: &StackService) -> bool {
     spec == other_spec
 }
 
-/// The spec with the image that a user has deployed.
+/// Returns a release's spec with the image that a user deployed, before any automatic update.
 fn as_deployed(release: &StackService) -> ServiceSpec {
     let mut spec = release.spec.clone().unwrap_or_default();
     if !release.deployed_image.is_empty() {

@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl<'h> Releases<'h> {
-    /// The deployment that an undo returns to.
+    /// Chooses the deployment that an undo returns to.
     pub fn undo_target(&self) -> Option<&'h Record> {
         let last_good = self.good().next()?;
         let last =
@@ -28,14 +28,15 @@ impl<'h> Releases<'h> {
         self.good_before(last_good).or_else(|| (!self.are_those_of(last_good)).then_some(last_good))
     }
 
-    /// The deployments that an undo may return to, now or after a failure.
+    /// Returns the deployments that an undo may return to, now or after a failure.
     pub fn needed_for_undo(&self) -> impl Iterator<Item = &'h Record> {
         let last_good = self.good().next();
         last_good.into_iter().chain(last_good.and_then(|record| self.good_before(record)))
     }
 
-    /// The deployments that have worked: first the users', the newest first. An update of images
-    /// also has what a failed deployment has left, so it counts only after them.
+    /// Returns the deployments that have worked: first those of users, newest first, then older
+    /// image updates. An image update ranks last because it also contains whatever a failed
+    /// deployment left behind.
     fn good(&self) -> impl Iterator<Item = &'h Record> {
         let worked = self.history.records.iter().filter(|record| record.deployment.has_worked);
         let (updates, of_users): (Vec<_>, Vec<_>) =

@@ -19,15 +19,16 @@ use skep_store::Tables;
 
 use super::set_replicas;
 
-/// The service's spec with no replicas.
+/// Returns the service's current spec, scaled to zero replicas.
 pub fn current_spec(service: &Service) -> ServiceSpec {
     let mut spec = as_written(service.clone()).spec.unwrap_or_default();
     set_replicas(&mut spec, 0);
     spec
 }
 
-/// The last spec that has proved itself, with no replicas; `None` if the service should keep its
-/// own. That is given up if its update has failed, or has not shown yet that it works.
+/// Returns the last spec that is known to work, scaled to zero replicas, or `None` if the service
+/// should keep its current spec. The current spec is dropped if its update has failed, or has not
+/// yet shown that it works.
 pub fn last_good_spec(tables: &Tables, service: &Service) -> Option<ServiceSpec> {
     let phase = UpdatePhase::of(service);
     if phase == UpdatePhase::None

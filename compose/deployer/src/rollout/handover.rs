@@ -40,12 +40,13 @@ pub struct BusyVolumes<'a> {
 }
 
 impl<'a> BusyVolumes<'a> {
-    /// The `pruned` services count as removed, also while they are still in `tables`.
+    /// Creates the lookup of busy volumes. The `pruned` services count as removed, even while they
+    /// are still in `tables`.
     pub fn new(tables: &'a Tables, pruned: &'a [Arc<Service>]) -> BusyVolumes<'a> {
         BusyVolumes { tables, pruned, found: OnceCell::new() }
     }
 
-    /// The first one that `spec` writes to, and the `live` service does not yet.
+    /// Returns the first busy volume that `spec` writes to and the `live` service does not yet.
     pub fn first_of(&self, spec: &ServiceSpec, live: Option<&Service>) -> Option<BusyVolume> {
         let current = live.and_then(|live| live.spec.as_ref()).map(written_volumes);
         let current = current.unwrap_or_default();

@@ -121,7 +121,8 @@ impl Item {
         self.applied.is_some() && self.state == State::Pending
     }
 
-    /// How long it may make no progress by design, which the deadline does not count.
+    /// Returns how long the service is expected to make no progress. The deadline does not count
+    /// this time.
     pub fn allowed_pause(&self) -> Duration {
         match (&self.busy_volume, &self.progress) {
             (Some(volume), _) => volume.grace_period,
@@ -261,7 +262,7 @@ impl Item {
         self.progress.as_ref().is_some_and(|progress| progress.has_no_nodes)
     }
 
-    /// How far it is. It is as far as its slowest task.
+    /// Builds the service's progress report. Its state is that of its slowest task.
     pub fn report(&self) -> ServiceProgress {
         let slots = self.progress.iter().flat_map(|progress| &progress.slots);
         let has_completed =

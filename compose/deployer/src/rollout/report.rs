@@ -57,7 +57,8 @@ fn waiting_for(item: &Item, items: &[Item]) -> String {
     if names.is_empty() { String::new() } else { format!("waits for {}", listed(names, ", ")) }
 }
 
-/// The services that have failed and that `counts` accepts, each with the cause.
+/// Describes the failed services that `counts` accepts, each with its cause. Returns `None` if
+/// there are none.
 pub fn failures(items: &[Item], counts: impl Fn(&Item) -> bool) -> Option<String> {
     let failure = |item: &Item| match &item.state {
         State::Failed(why) if counts(item) => Some(described(item.name(), why)),
@@ -67,7 +68,7 @@ pub fn failures(items: &[Item], counts: impl Fn(&Item) -> bool) -> Option<String
     (!failures.is_empty()).then(|| listed(failures, "; ") + &not_applied(items))
 }
 
-/// The services that have not converged yet.
+/// Describes the services that have not converged yet.
 pub fn unfinished(items: &[Item]) -> String {
     let underway = items.iter().filter(|item| {
         item.is_underway() || item.waits_for_earlier_run || item.busy_volume.is_some()
@@ -76,7 +77,7 @@ pub fn unfinished(items: &[Item]) -> String {
         + &not_applied(items)
 }
 
-/// The services that still wait for their removal.
+/// Formats a message suffix that lists the services whose removal is still pending.
 pub fn not_removed(deployment: &Deployment) -> String {
     match &deployment.pending_removals[..] {
         [] => String::new(),

@@ -9,7 +9,8 @@ use crate::{SiteState, convergence::Progress};
 
 /// How long a site that has worked before may fail, while its application warms up.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long any other site is waited for. Nodes confirm a failure within this time.
+/// How long to wait for a site that has not worked before. Nodes confirm a failure within this
+/// time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
@@ -27,7 +28,8 @@ pub fn works(state: &SiteState) -> bool {
 }
 
 impl SiteWatch {
-    /// The state of a service whose tasks have converged. While it waits, `progress` says why.
+    /// Decides the state of a service whose tasks have converged, from the state of its site. While
+    /// the service waits, the reason is added to `progress`.
     pub fn verdict(&mut self, site: SiteState, progress: &mut Progress, now: Instant) -> State {
         if matches!(site, SiteState::Unchecked | SiteState::Answers) {
             return State::Converged;

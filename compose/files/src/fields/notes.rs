@@ -7,7 +7,7 @@ use crate::{
     tree::{Node, Text, Value, canonical},
 };
 
-/// The notes for everything in a merged file that has no effect, or an unexpected one.
+/// Collects a note for everything in a merged file that has no effect, or an unexpected one.
 pub fn notes(tree: &Node) -> Vec<Note> {
     let mut notes = Vec::new();
     for Unsupported { entry, why, instead, .. } in unsupported(tree) {
@@ -23,7 +23,7 @@ pub fn notes(tree: &Node) -> Vec<Note> {
     notes
 }
 
-/// The notes for unquoted numbers and dates whose spelling changes.
+/// Collects a note for each unquoted number or date whose spelling changes when it is parsed.
 pub fn number_notes(tree: &Node) -> Vec<Note> {
     let mut notes = Vec::new();
     for service in services(tree) {

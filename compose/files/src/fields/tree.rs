@@ -38,12 +38,12 @@ impl FieldTree {
         &ALL
     }
 
-    /// The field of this name.
+    /// Returns the child field with this name, or else the wildcard child.
     pub fn get(&self, name: &str) -> Option<&FieldTree> {
         self.fields.get(name).or_else(|| self.fields.get(ANY))
     }
 
-    /// The path to a field of this name, here or deeper.
+    /// Searches this subtree for a field with this name, and returns its dotted path.
     fn find(&self, name: &str) -> Option<String> {
         if self.fields.contains_key(name) {
             return Some(name.to_owned());

@@ -68,7 +68,7 @@ const TRANSLATED: &[(&str, &str)] = &[
 ];
 
 impl Field {
-    /// How `skep up` supports the field.
+    /// Returns how `skep up` supports the field.
     pub fn under_up(&self) -> UnderUp {
         if let Some((_, how)) = TRANSLATED.iter().find(|(path, _)| *path == self.path) {
             return UnderUp::Translated(how);
@@ -80,7 +80,8 @@ impl Field {
         }
     }
 
-    /// The last part of the path, by which a user accepts the loss of the field.
+    /// Returns the last segment of the field's path. Users give this name to accept that the field
+    /// is dropped.
     pub fn name(&self) -> &'static str {
         self.path.rsplit('.').next().unwrap_or(self.path)
     }

@@ -38,7 +38,7 @@ impl<'t> Entry<'t> {
         }
     }
 
-    /// The value under `key`, if there is one.
+    /// Returns the value under `key`, or `None` if it is missing or null.
     pub fn get(&self, key: &str) -> Option<Entry<'t>> {
         let node = self.node.get(key).filter(|node| !node.is_null())?;
         Some(Entry { node, path: self.join(key) })
@@ -66,7 +66,7 @@ impl<'t> Entry<'t> {
         Ok(self.read(key, read)?.unwrap_or_default())
     }
 
-    /// The entries of a mapping, also those without a value.
+    /// Returns the entries of a mapping, including those without a value. Fails for any other node.
     pub fn entries(&self) -> Result<impl Iterator<Item = (&'t str, Entry<'t>)> + use<'t>, Error> {
         let Value::Map(map) = &self.node.value else {
             return Err(self.refuse(format_args!("{}: write a mapping", self.node.kind())));
@@ -75,7 +75,7 @@ impl<'t> Entry<'t> {
         Ok(map.iter().map(move |(key, node)| (key.as_str(), Entry { node, path: path.join(key) })))
     }
 
-    /// The items of a list.
+    /// Returns the items of a list. Fails for any other node.
     pub fn items(&self) -> Result<impl Iterator<Item = Entry<'t>> + use<'t>, Error> {
         let Value::List(items) = &self.node.value else {
             return Err(self.refuse(format_args!("{}: write a list", self.node.kind())));
@@ -93,7 +93,7 @@ impl<'t> Entry<'t> {
         self.text().map(str::to_owned)
     }
 
-    /// The value as Docker reads it: an unquoted number is converted to decimal notation.
+    /// Returns the value as Docker reads it: an unquoted number is converted to decimal notation.
     pub fn scalar(&self) -> Result<Cow<'t, str>, Error> {
         match &self.node.value {
             Value::Text(Text { text, plain: true }) => Ok(canonical(text).into()),
@@ -197,7 +197,7 @@ impl<'t> Entry<'t> {
         self.entries()?.map(pair).collect()
     }
 
-    /// Like [`Entry::pairs`], but a missing value is an empty string.
+    /// Reads the pairs like [`Entry::pairs`], but turns a missing value into an empty string.
     pub fn labels(&self) -> Result<BTreeMap<String, String>, Error> {
         let pairs = self.pairs()?.into_iter();
         Ok(pairs.map(|(name, value)| (name, value.unwrap_or_default())).collect())

@@ -8,7 +8,8 @@ const DOCKER_HUB: &str = "docker.io/";
 const OFFICIAL: &str = "library/";
 const TAG_LENGTH_MAX: usize = 128;
 
-/// The name as Docker sends it: with a tag, and without the name of Docker's own registry.
+/// Validates an image name and normalizes it as Docker does: with a tag, and without the host of
+/// Docker's own registry.
 pub fn with_tag(image: &str) -> Result<String, InvalidValue> {
     let refused = |cause: &str| Err(InvalidValue::new(format!("invalid image '{image}': {cause}")));
     // An image ID is used as it is.

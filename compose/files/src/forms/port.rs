@@ -133,7 +133,7 @@ pub(crate) fn published(entry: &Entry) -> Result<Vec<PortConfig>, Error> {
     Ok(pairs.into_iter().map(port).collect())
 }
 
-/// The key that identifies a port when files are merged.
+/// Builds the key that identifies a port when files are merged.
 pub(crate) fn identity(node: &Node) -> String {
     let field = |key: &str| node.get(key).and_then(Node::as_text).unwrap_or_default();
     let (address, published, target, protocol) = match node.as_text() {

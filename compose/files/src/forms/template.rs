@@ -1,6 +1,6 @@
 //! Engines expand Go templates in the variables of a task. Compose has none.
 
-/// The template that gives this text.
+/// Escapes `{{`, so that the text expands to itself as a Go template.
 pub fn escaped(text: &str) -> String {
     text.replace("{{", r#"{{"{{"}}"#)
 }

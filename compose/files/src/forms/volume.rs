@@ -51,7 +51,7 @@ pub fn is_windows_path(path: &str) -> bool {
     matches!(path.as_bytes(), [drive, b':', b'\\', ..] if drive.is_ascii_alphabetic())
 }
 
-/// The target of a mount, which identifies it when files are merged.
+/// Returns the target of a mount, which identifies the mount when files are merged.
 pub fn target(node: &Node) -> Option<&str> {
     match node.as_text() {
         Some(text) => short(text).ok().map(|short| short.target),

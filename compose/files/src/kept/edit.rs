@@ -160,7 +160,7 @@ impl Edit {
         self.supplied(path).or_else(text).or_else(withheld).or(has_values.then(Bytes::new))
     }
 
-    /// The values that the deployment took from this file with variables.
+    /// Returns the values that the deployment read from the variable file at `path`.
     pub(crate) fn kept_values(&self, path: &Path) -> Values {
         self.values_of(path).cloned().unwrap_or_default()
     }

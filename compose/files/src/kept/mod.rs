@@ -33,7 +33,7 @@ const STDIN_NAME: &str = "stdin.yaml";
 /// Where the files of a project are, and which of its services are active.
 #[derive(Clone)]
 pub struct Layout {
-    /// As they are opened.
+    /// The paths by which the main Compose files are opened.
     pub main_files: Vec<PathBuf>,
     /// The base of the relative paths in the files. Absolute.
     pub folder: PathBuf,
@@ -43,7 +43,8 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// The path by which a file that was opened is kept.
+    /// Converts the path by which a file was opened to the path under which it is kept, relative to
+    /// the project's folder.
     pub fn kept_path(&self, opened: &Path) -> String {
         if opened == Path::new("-") {
             return STDIN_NAME.to_owned();
@@ -54,8 +55,8 @@ impl Layout {
 }
 
 impl Project {
-    /// The files as they were written and the values that they use, without the content of secrets.
-    /// Call it after the objects were built, which reads further files.
+    /// Collects the files as they were written and the values that they use, without the content of
+    /// secrets. Call it after building the objects, because that reads further files.
     pub fn kept_files(&self) -> ProjectFiles {
         let hidden = self.hidden_values();
         let (layout, noted) = (&self.layout, self.trace.lock());
@@ -86,7 +87,8 @@ impl Project {
         }
     }
 
-    /// The secrets and configs that an edit has left as they are. Their objects have no data.
+    /// Lists the secrets and configs that an edit has left unchanged. Their objects have no data.
+    /// Returns `None` if the project is not an edit.
     pub fn reused_payloads(&self) -> Option<ReusedPayloads> {
         let (deployment, noted) = (self.file_system.edit()?.deployment, self.trace.lock());
         let names = |of_secrets: bool| {
@@ -96,7 +98,7 @@ impl Project {
         Some(ReusedPayloads { deployment, secrets: names(true), configs: names(false) })
     }
 
-    /// The files of an edit that nothing has read, as after a mistyped path.
+    /// Lists the files of an edit that were never read, such as one with a mistyped path.
     pub fn unread_files(&self) -> Vec<String> {
         let Some(edit) = self.file_system.edit() else { return Vec::new() };
         let noted = self.trace.lock();

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::source::ValueSource;
 
-/// Its clones share the notes. Noting the same twice changes nothing.
+/// A record of what a project has read. Clones share the record, and duplicate entries are ignored.
 #[derive(Clone, Default)]
 pub struct Trace(Arc<Mutex<Noted>>);
 
@@ -24,7 +24,7 @@ pub struct Noted {
     pub opened: BTreeSet<PathBuf>,
     /// The variables that were looked up and had a value.
     pub set: BTreeSet<String>,
-    /// Those that had none.
+    /// The variables that were looked up and had no value.
     pub unset: BTreeSet<String>,
     /// The values of `set`, by name. Included projects may give one name several.
     pub values: BTreeMap<String, BTreeMap<ValueSource, String>>,

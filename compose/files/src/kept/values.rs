@@ -47,7 +47,8 @@ impl Project {
         hidden
     }
 
-    /// The files of `env_file` and the like that exist, by their paths in the project.
+    /// Returns the existing files named by `env_file` and similar fields, keyed by their paths in
+    /// the project.
     pub(crate) fn withheld_files(&self) -> BTreeMap<String, PathBuf> {
         let read = unkept_files(&self.tree).into_iter().filter(|path| self.file_system.has(path));
         read.map(|path| (self.layout.kept_path(&path), path)).collect()
@@ -55,7 +56,7 @@ impl Project {
 }
 
 impl Noted {
-    /// The names of the stored variables that were used.
+    /// Returns the sorted names of the stored variables that the project has used.
     pub fn stored_variables(&self) -> Vec<String> {
         let used =
             self.values.iter().filter(|(_, values)| values.contains_key(&ValueSource::Stored));

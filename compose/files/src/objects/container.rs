@@ -65,7 +65,7 @@ struct Capabilities {
     drop: Vec<String>,
 }
 
-/// The capabilities to add and to drop. One that is in both lists is added.
+/// Reads the capabilities to add and to drop. A capability that is in both lists is added.
 fn capabilities(service: &Entry) -> Result<Capabilities, Error> {
     let named = |key: &str| {
         let named = service.read_or_default(key, Entry::texts)?;
@@ -122,7 +122,7 @@ fn dns(service: &Entry) -> Result<Option<DNSConfig<'static>>, Error> {
     }))
 }
 
-/// The ulimits, sorted by name. A single number sets both the soft and the hard limit.
+/// Reads the ulimits, sorted by name. A single number sets both the soft and the hard limit.
 fn ulimits(ulimits: &Entry) -> Result<Vec<Ulimit<'static>>, Error> {
     let limit = |(name, limit): (&str, Entry)| {
         let part = |key: &str| {

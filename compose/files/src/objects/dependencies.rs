@@ -27,13 +27,13 @@ pub enum Condition {
     /// The service's tasks are running.
     #[default]
     Started,
-    /// Its tasks run, and their health checks succeed.
+    /// The service's tasks run, and their health checks pass.
     Healthy,
     /// The service's tasks have ended without an error.
     Completed,
 }
 
-/// The dependencies of a service. Optional ones that do not exist are omitted.
+/// Reads the dependencies of a service. Optional ones that do not exist are omitted.
 pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Dependency>, Error> {
     let Some(dependencies) = service.get("depends_on") else { return Ok(Vec::new()) };
     let exists = |name: &str| {

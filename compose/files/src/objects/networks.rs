@@ -19,7 +19,8 @@ const DRIVER: &str = "overlay";
 /// Networks that are local to each engine. They do not support aliases.
 const PREDEFINED: [&str; 4] = ["bridge", "default", "host", "none"];
 
-/// The networks of a service, by their keys in the file. A network may have no fields.
+/// Lists the networks of a service with their keys in the file, or else the default network. A
+/// network may have no fields.
 fn of_service<'t>(service: &Entry<'t>) -> Result<Vec<(String, Entry<'t>)>, Error> {
     let networks = match service.get("networks") {
         None => Vec::new(),
@@ -36,7 +37,7 @@ fn of_service<'t>(service: &Entry<'t>) -> Result<Vec<(String, Entry<'t>)>, Error
     Ok(if networks.is_empty() { vec![(DEFAULT.to_owned(), service.clone())] } else { networks })
 }
 
-/// The network under `key`. The default network need not be declared.
+/// Resolves the name of the network under `key`. The default network need not be declared.
 fn named(stack: &Stack, key: &str, user: &Entry) -> Result<Name, Error> {
     let is_declared = stack.root.get("networks").is_some_and(|all| all.node.get(key).is_some());
     if key == DEFAULT && !is_declared {
@@ -46,7 +47,7 @@ fn named(stack: &Stack, key: &str, user: &Entry) -> Result<Name, Error> {
     }
 }
 
-/// The network attachments of a service's tasks, sorted by network name.
+/// Builds the network attachments of a service's tasks, sorted by network name.
 pub fn attachments(
     stack: &Stack,
     service_key: &str,
@@ -71,7 +72,7 @@ pub fn attachments(
     Ok(attachments)
 }
 
-/// The networks that services use.
+/// Builds the specs of the networks that services use, and lists the external ones by name.
 pub fn make(stack: &Stack, services: &[(&str, Entry)]) -> Result<Declared<NetworkSpec>, Error> {
     let mut keys = IndexMap::new();
     for (_, service) in services {

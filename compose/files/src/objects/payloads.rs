@@ -76,7 +76,8 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
     Ok(driver.map(|name| Driver { name: name.into(), ..Driver::default() }))
 }
 
-/// The data of the secret with this name in the swarm. `None` if an edit leaves it as it is.
+/// Reads the data of the secret that is called `name` in the swarm. Returns `None` if an edit
+/// leaves the secret unchanged.
 pub fn secret_data(
     stack: &Stack,
     name: &str,

@@ -11,7 +11,7 @@ use crate::{
 /// Maximum number of ports per service. More would exceed the size limit of a spec.
 const PORTS_MAX: usize = 10_000;
 
-/// The ports of a service, sorted by published port. Of two that overlap, the later one counts.
+/// Reads the ports of a service, sorted by published port. If two overlap, the later one wins.
 pub fn published(service: &Entry) -> Result<Vec<PortConfig>, Error> {
     let mut all = IndexMap::new();
     let key = |port: &PortConfig| (port.published_port, port.target_port, port.protocol);

@@ -9,7 +9,7 @@ use crate::{Error, forms::Entry};
 const MODE: u32 = 0o444;
 const ROOT: &str = "0";
 
-/// The secret references of a service, sorted by name.
+/// Builds the secret references of a service, sorted by name.
 pub fn secrets(stack: &Stack, service: &Entry) -> Result<Vec<SecretReference<'static>>, Error> {
     let mut all = Vec::new();
     for (name, file) in files(stack, service, "secrets")? {
@@ -23,8 +23,8 @@ pub fn secrets(stack: &Stack, service: &Entry) -> Result<Vec<SecretReference<'st
     Ok(all)
 }
 
-/// The config references of a service, sorted by name. `credential_config` is read by the engine
-/// and is not mounted.
+/// Builds the config references of a service, sorted by name. `credential_config` is read by the
+/// engine and is not mounted.
 pub fn configs(
     stack: &Stack,
     service: &Entry,
@@ -47,7 +47,7 @@ pub fn configs(
     Ok(all)
 }
 
-/// The name and the target file of each secret or config that a service uses.
+/// Returns the name and the target file of each secret or config that a service lists in `section`.
 fn files(
     stack: &Stack,
     service: &Entry,
@@ -76,8 +76,8 @@ fn files(
     references.items()?.map(file).collect()
 }
 
-/// The credential spec of a Windows service account, and the name of the config that holds it, if
-/// any.
+/// Reads the credential spec of a Windows service account. Also returns the name of the config that
+/// holds it, if any.
 pub fn credential_spec(
     stack: &Stack,
     service: &Entry,

@@ -40,7 +40,7 @@ pub fn of(service: &Entry) -> Result<ResourceRequirements<'static>, Error> {
     })
 }
 
-/// The newer field, or else the older one of the service.
+/// Returns the field `new` of `section`, or else the service's legacy field `old`.
 fn either<'t>(
     section: &Option<Entry<'t>>,
     new: &str,

@@ -32,7 +32,8 @@ pub fn resolve(stack: &Stack, service: &Entry, spec: &mut ServiceSpec) -> Result
     Ok(())
 }
 
-/// The item `KEY=VALUE` of a list of labels, or else the list.
+/// Finds the item `KEY=VALUE` in a list of labels, so that an error can name its line. Falls back
+/// to the whole list.
 fn item<'t>(labels: &Entry<'t>, key: &str) -> Entry<'t> {
     let has_key = |item: &Entry| item.text().is_ok_and(|text| text.split('=').next() == Some(key));
     labels.items().into_iter().flatten().filter(has_key).last().unwrap_or_else(|| labels.clone())

@@ -35,12 +35,13 @@ pub struct Name {
 }
 
 impl Stack<'_> {
-    /// The name of an object that belongs to the stack.
+    /// Prefixes an object's name with the name of the stack.
     pub fn scoped(&self, name: &str) -> String {
         format!("{}_{name}", self.name)
     }
 
-    /// The name of the service under `key`. Compose allows keys that are no names in a swarm.
+    /// Returns the swarm name of the service under `key`. Compose allows keys that are not valid
+    /// names in a swarm.
     pub fn service_name(&self, key: &str) -> String {
         if self.is_compose { names::dns_label(self.name, key) } else { self.scoped(key) }
     }
@@ -51,15 +52,15 @@ impl Stack<'_> {
         labels
     }
 
-    /// The labels of an object, including the stack's label.
+    /// Reads the labels of an object, and adds the stack's label.
     pub fn labels_of(&self, object: Option<&Entry>) -> Result<BTreeMap<String, String>, Error> {
         let labels = object.and_then(|object| object.get("labels"));
         let labels = labels.map(|labels| labels.labels()).transpose()?;
         Ok(self.labels(labels.unwrap_or_default()))
     }
 
-    /// The name of the object that is declared as `key` in a section such as `networks`. The object
-    /// may have no fields.
+    /// Resolves the name of the object that is declared as `key` in a section such as `networks`.
+    /// The object may have no fields.
     pub fn name_of(&self, key: &str, object: Option<&Entry>) -> Result<Name, Error> {
         let given = object.map(|object| object.read("name", Entry::owned)).transpose()?.flatten();
         let external = object.and_then(|object| object.get("external"));

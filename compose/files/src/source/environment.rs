@@ -29,7 +29,7 @@ pub struct Resolved {
     pub labels: Values,
     /// The files under `env_file`, also optional ones that are missing.
     pub env_files: Vec<PathBuf>,
-    /// For each variable that has its value from one of them, that file.
+    /// Maps each variable whose value comes from an `env_file` to that file.
     pub files_of_values: HashMap<String, PathBuf>,
 }
 

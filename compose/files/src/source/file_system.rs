@@ -21,9 +21,9 @@ pub enum FileSystem {
     /// The files and the standard input of this process.
     #[default]
     Local,
-    /// Only these files, by name. Browsers do not tell their folders.
+    /// Only uploaded files, keyed by file name, because browsers do not send folder names.
     Uploaded(Arc<BTreeMap<String, Upload>>),
-    /// Only the files of an edit. The trace notes which are opened.
+    /// Only the files of an edit. The trace records which of them are opened.
     Edited(Arc<Edit>, Trace),
 }
 
@@ -70,7 +70,8 @@ impl FileSystem {
         }
     }
 
-    /// The trace for a project of these files.
+    /// Returns the trace for a project that is loaded from these files: the edit's trace, or a new
+    /// one.
     pub fn trace(&self) -> Trace {
         match self {
             FileSystem::Edited(_, trace) => trace.clone(),
@@ -87,7 +88,8 @@ impl FileSystem {
         }
     }
 
-    /// The path without links, if the file exists.
+    /// Resolves symbolic links in the path of an existing local file. Returns other paths
+    /// unchanged.
     pub fn canonical(&self, path: PathBuf) -> PathBuf {
         if self.is_local() { path.canonicalize().unwrap_or(path) } else { path }
     }

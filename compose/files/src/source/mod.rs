@@ -70,14 +70,15 @@ pub fn load(source: &Source) -> Result<Project, Error> {
     load_from(source, FileSystem::Local)
 }
 
-/// Like [`load`], for a server: the project reads only these files, which it finds by their names
-/// without folders. Bind mounts with a relative source are refused.
+/// Loads a project like [`load`], but on a server: it reads only `files`, which it finds by file
+/// name without folders. Bind mounts with a relative source are refused.
 pub fn load_uploaded(source: &Source, files: BTreeMap<String, Bytes>) -> Result<Project, Error> {
     let source = Source { folder: Some(file_system::UPLOAD_FOLDER.into()), ..source.clone() };
     load_from(&source, FileSystem::uploaded(files))
 }
 
-/// The variables of one file with the syntax of `.env`. `env` has those that its values may use.
+/// Reads the variables of one file in `.env` syntax. Its values may refer to the variables in
+/// `env`.
 pub fn read_env_file(path: &Path, env: Values) -> Result<Values, Error> {
     let mut state = LoadState::default();
     let outer = Variables::default().with_defaults(ValueSource::Shell, env);
@@ -206,13 +207,13 @@ fn services_mut(tree: &mut Node) -> impl Iterator<Item = &mut Node> {
     services.into_iter().flatten()
 }
 
-/// The folder of a file, or the working directory for the standard input.
+/// Returns the folder of a file, or the working directory for the standard input.
 fn parent(file: &Path) -> PathBuf {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     folder.map_or_else(|| PathBuf::from("."), Path::to_path_buf)
 }
 
-/// The named files, or `.env` of a folder if it exists.
+/// Returns the `named` files or, if there are none, the folder's `.env` if it exists.
 fn env_files(named: &[PathBuf], folder: &Path, file_system: &FileSystem) -> Vec<PathBuf> {
     match named {
         [] => {

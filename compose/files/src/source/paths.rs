@@ -56,7 +56,7 @@ pub fn refuse_relative_mounts(tree: &Node) -> Result<(), Error> {
     Ok(())
 }
 
-/// The warnings of `stack deploy` about bind mounts with a relative source.
+/// Collects the warnings of `stack deploy` about bind mounts with a relative source.
 pub fn relative_binds(tree: &Node) -> Vec<Note> {
     let note = |(volume, source): (Entry, &str)| {
         let path = absolute(&volume.location().file.folder, source);
@@ -68,7 +68,7 @@ pub fn relative_binds(tree: &Node) -> Vec<Note> {
     bind_sources(tree).into_iter().filter(|(_, source)| is_relative(source)).map(note).collect()
 }
 
-/// The bind mounts of all services, with their sources.
+/// Lists the bind mounts of all services, with their sources.
 pub fn bind_sources(tree: &Node) -> Vec<(Entry<'_>, &str)> {
     let volumes = section(tree, "services").filter_map(|service| service.get("volumes"));
     let mut sources = Vec::new();
@@ -86,7 +86,8 @@ pub fn bind_sources(tree: &Node) -> Vec<(Entry<'_>, &str)> {
     sources
 }
 
-/// The files whose content goes into the specs of services. Their paths must be absolute already.
+/// Lists the files whose content goes into service specs, such as those of `env_file`. Their paths
+/// in `tree` must be absolute already.
 pub fn unkept_files(tree: &Node) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for service in section(tree, "services") {
@@ -105,12 +106,12 @@ pub fn unkept_files(tree: &Node) -> Vec<PathBuf> {
     paths.into_iter().map(PathBuf::from).collect()
 }
 
-/// The local volumes that are bind mounts, with their paths.
+/// Lists the declared local volumes that are bind mounts, with their host paths.
 pub fn devices(tree: &Node) -> Vec<(Entry<'_>, &str)> {
     section(tree, "volumes").filter_map(|volume| device_of(&volume)).collect()
 }
 
-/// The path of a declared volume that the `local` driver binds.
+/// Returns the host path of a declared volume, if the `local` driver bind-mounts one.
 pub fn device_of<'t>(volume: &Entry<'t>) -> Option<(Entry<'t>, &'t str)> {
     let driver = volume.node.get("driver").and_then(Node::as_text).unwrap_or("local");
     let options = volume.get("driver_opts")?;
@@ -153,7 +154,7 @@ fn seccomp_profile(node: &mut Node) {
     }
 }
 
-/// The source of a bind mount in either form.
+/// Makes the source of a bind mount absolute, in the short or the long syntax.
 fn mount(node: &mut Node, home: Option<&str>) {
     let folder = node.location.file.folder.clone();
     let resolve = |source: &str| match in_home(source, home) {
@@ -194,7 +195,7 @@ pub fn absolute(folder: &Path, path: &str) -> String {
     cleaned(&folder.join(path)).display().to_string()
 }
 
-/// The way from a folder to a path. Both are absolute.
+/// Returns `path` relative to `folder`. Both must be absolute.
 pub fn relative(folder: &Path, path: &Path) -> PathBuf {
     let mut up = PathBuf::new();
     for base in folder.ancestors() {

@@ -51,7 +51,8 @@ impl<'r> Reader<'r> {
         Ok(documents)
     }
 
-    /// The documents of a file. `-` is the standard input. Relative paths in it start at `folder`.
+    /// Parses and interpolates the YAML documents of a file. `-` is the standard input. Relative
+    /// paths in the file start at `folder`.
     pub fn read(&mut self, path: &Path, folder: &Path) -> Result<Vec<Node>, Error> {
         let mut documents = self.parse(path, folder)?;
         for document in &mut documents {
@@ -60,7 +61,8 @@ impl<'r> Reader<'r> {
         Ok(documents)
     }
 
-    /// The last `name` in a file. It needs no variable that only other fields use.
+    /// Reads the last top-level `name` in a file. Other fields are not interpolated, so their
+    /// variables need not be set.
     pub fn read_name(&mut self, path: &Path, folder: &Path) -> Result<Option<String>, Error> {
         let documents = self.parse(path, folder)?;
         let name = documents.iter().rev().find_map(|document| document.get("name"));
@@ -125,7 +127,8 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// The files of a project are read more than once, but the standard input can be read only once.
+/// Reads the standard input and caches it. A project's files are read more than once, but the
+/// standard input can be read only once.
 fn read_stdin() -> Result<Zeroizing<String>, TextError> {
     static TEXT: OnceLock<Zeroizing<String>> = OnceLock::new();
     if let Some(text) = TEXT.get() {

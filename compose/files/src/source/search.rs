@@ -52,12 +52,13 @@ pub struct ProjectName {
     pub folder: Option<PathBuf>,
 }
 
-/// The name of a project. If an option or a variable gives it, no Compose file has to exist.
+/// Determines the name of a project. If an option or a variable gives it, no Compose file has to
+/// exist.
 pub fn project_name(search: &Search) -> Result<String, Error> {
     find_name(search).map(|found| found.name)
 }
 
-/// Like [`project_name`], and says where the name comes from.
+/// Determines the name like [`project_name`], and also returns where it comes from.
 pub fn find_name(search: &Search) -> Result<ProjectName, Error> {
     if let Some(name) =
         search.given_name(&search.variables(None, None, &mut LoadState::default())?)?
@@ -78,12 +79,13 @@ pub fn load_project(search: &Search) -> Result<ComposeProject, Error> {
     load_selection(search, &Selection::default())
 }
 
-/// Like [`load_project`], for some of its services.
+/// Loads a project like [`load_project`], but only the selected services.
 pub fn load_selection(search: &Search, selection: &Selection) -> Result<ComposeProject, Error> {
     load_project_from(search, selection, FileSystem::Local)
 }
 
-/// Like [`load_project`], for a server. It reads what [`load_uploaded`](crate::load_uploaded) does.
+/// Loads a project like [`load_project`], but on a server. It reads the same files as
+/// [`load_uploaded`](crate::load_uploaded).
 pub fn load_uploaded_project(
     source: &Source,
     name: &str,
@@ -164,7 +166,7 @@ fn mark(variable: &str) -> &'static str {
     if variable == HOME_VARIABLE { "/.///." } else { "/././/." }
 }
 
-/// The sources of bind mounts that are written in a certain way, made absolute.
+/// Returns the absolute sources of the bind mounts whose written path satisfies `is_wanted`.
 fn host_paths(tree: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<PathBuf> {
     let all = paths::bind_sources(tree).into_iter().chain(paths::devices(tree));
     all.filter(|(_, path)| is_wanted(path))
@@ -238,7 +240,7 @@ impl Search {
         }
     }
 
-    /// The files as they are opened and shown.
+    /// Finds the project's Compose files. The returned paths are used to open them and in messages.
     fn files(&self, variables: &Variables) -> Result<Vec<PathBuf>, Error> {
         if !self.source.files.is_empty() {
             return Ok(self.source.files.iter().map(|file| self.opened(file)).collect());
@@ -322,8 +324,8 @@ impl Search {
         self.absolute_of_opened(&self.working_folder.join(path))
     }
 
-    /// As in Compose, the working directory keeps the links by which the shell has entered it, so a
-    /// project in `current -> releases/7` has the same name after each release.
+    /// Makes a path absolute without resolving symbolic links in the shell's working directory. As
+    /// in Compose, a project in `current -> releases/7` thus keeps its name after each release.
     fn absolute_of_opened(&self, path: &Path) -> PathBuf {
         let real = std::env::current_dir().unwrap_or_default();
         let entered = self.source.env.get(WORKING_FOLDER_VARIABLE).map(Path::new);

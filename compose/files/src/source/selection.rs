@@ -23,7 +23,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The keys of the selected services; `None` for the whole project.
+    /// Returns the keys of the selected services, or `None` if the whole project is selected.
     pub(super) fn keys(&self, tree: &Node) -> Result<Option<BTreeSet<String>>, Error> {
         let root = Entry::root(tree);
         let Some(services) = root.get("services").filter(|_| !self.services.is_empty()) else {

@@ -28,7 +28,7 @@ impl LoadState {
         LoadState { trace: file_system.trace(), file_system, ..LoadState::default() }
     }
 
-    /// The state for another reading of the same files, whose notes are dropped.
+    /// Creates a throwaway state for reading the same files again without keeping the notes.
     pub fn scratch(&self) -> LoadState {
         LoadState { file_system: self.file_system.clone(), ..LoadState::default() }
     }

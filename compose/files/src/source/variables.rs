@@ -30,13 +30,13 @@ pub enum ValueSource {
 #[derive(Clone, Default)]
 pub struct Variables {
     layers: Vec<Arc<(ValueSource, Values)>>,
-    /// They come after all layers, also after those that are added later.
+    /// The variables stored in the swarm. All layers take precedence, even those added later.
     stored: Arc<Values>,
     trace: Trace,
 }
 
 impl Variables {
-    /// Only the stored variables. `trace` notes the lookups.
+    /// Creates a set that has only the stored variables. `trace` records the lookups.
     pub fn new(trace: &Trace, stored: &Values) -> Variables {
         Variables { layers: Vec::new(), stored: Arc::new(stored.clone()), trace: trace.clone() }
     }
@@ -47,7 +47,8 @@ impl Variables {
         found.map(|(_, value)| value)
     }
 
-    /// Like [`Variables::get`] while a file is read, which has had `earlier` so far.
+    /// Looks up a variable like [`Variables::get`] while a variable file is parsed. `earlier` holds
+    /// the values that the file has defined so far.
     pub fn get_in_file<'v>(&'v self, name: &str, earlier: &'v Values) -> Option<&'v str> {
         match earlier.get(name) {
             Some(value) if self.in_layers(name).is_none() => Some(value),
@@ -55,7 +56,8 @@ impl Variables {
         }
     }
 
-    /// Like [`Variables::get`], for the content of a secret or config, which is not kept.
+    /// Looks up a variable like [`Variables::get`], as the content of a secret or config. Such a
+    /// value is not kept with the files.
     pub fn get_payload(&self, name: &str) -> Option<&str> {
         let (source, value) = self.find(name)?;
         let noted = (source.clone(), value.to_owned().into());
@@ -63,12 +65,13 @@ impl Variables {
         Some(value)
     }
 
-    /// The value that the swarm has, also if another one comes before it.
+    /// Returns the value that is stored in the swarm, even if another source overrides it.
     pub fn stored(&self, name: &str) -> Option<&str> {
         self.stored.get(name).map(String::as_str)
     }
 
-    /// Like [`Variables::get`], for a variable that an edit does not need again.
+    /// Looks up a variable like [`Variables::get`], but does not record the lookup. Use it for
+    /// variables that an edit does not need again.
     pub fn peek(&self, name: &str) -> Option<&str> {
         self.find(name).map(|(_, value)| value)
     }
@@ -89,7 +92,8 @@ impl Variables {
         variables
     }
 
-    /// The project's variables when all are known. Stored ones then count like those of `.env`.
+    /// Returns the project's final variables, once all sources are known. Stored variables then
+    /// count like those of `.env`.
     pub fn complete(&self) -> Variables {
         self.with_defaults(ValueSource::Stored, Values::clone(&self.stored))
     }

@@ -84,7 +84,7 @@ fn has_mount_for_postgres(draft: &Draft) -> bool {
     })
 }
 
-/// The first content of the volumes that take the place of Compose's anonymous ones.
+/// Returns the initial content of the volumes that replace Compose's anonymous volumes.
 pub fn adopted_seeds(stack: &str, drafts: &[Draft], context: &Context) -> Vec<Seed> {
     let mut seeds = Vec::<Seed>::new();
     for adopted in context.adopted.iter().flatten() {
@@ -112,7 +112,8 @@ struct Service<'s> {
 }
 
 impl Service<'_> {
-    /// The paths of `VOLUME`, sorted.
+    /// Returns the paths that the image declares with `VOLUME`, sorted. If the image is not known,
+    /// they are inferred from the running service's mounts.
     fn declared(&self) -> Vec<String> {
         let mut paths = match self.context.image_volumes.get(self.name) {
             Some(paths) => Vec::from_iter(paths.iter().filter(|path| is_target(path)).cloned()),
@@ -208,7 +209,7 @@ impl Service<'_> {
         self.context.volumes.contains(&volume.replace(SLOT, FIRST_SLOT))
     }
 
-    /// The anonymous volume that a service which has left the file had at this target.
+    /// Finds the anonymous volume that a service removed from the file had at this target.
     fn left_behind(&self, target: &str) -> Option<&EarlierMount> {
         self.earlier.of_removed(self.name, Path::new(target)).into_iter().find(|old| {
             !old.is_read_only

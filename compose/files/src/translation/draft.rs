@@ -47,7 +47,7 @@ impl<'t> Draft<'t> {
         Draft { key, entry, spec, task, container, mounts, after }
     }
 
-    /// The name in the swarm.
+    /// Returns the service's name in the swarm.
     pub fn name(&self) -> &str {
         spec_name(&self.spec)
     }

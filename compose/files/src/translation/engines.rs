@@ -52,7 +52,8 @@ pub fn require(draft: &mut Draft, context: &Context, report: &mut Report) {
     draft.labels().extend(required.map(|version| (MIN_ENGINE.to_owned(), version.to_string())));
 }
 
-/// The fields that an old engine ignores, each with the first version that follows it.
+/// Lists the fields in use that old engines ignore, each with the first engine version that
+/// supports it.
 fn new_fields(container: &ContainerSpec, mounts: &[Mount]) -> Vec<(&'static str, u32)> {
     let is_new = |privileges: &Privileges| {
         privileges.no_new_privileges

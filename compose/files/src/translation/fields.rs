@@ -124,7 +124,8 @@ pub fn remove_unused_payloads(services: &[(&str, Entry)], tree: &mut Node) {
     }
 }
 
-/// The changes that a file for a swarm cannot express.
+/// Applies the changes that a stack file cannot express: escaped templates in variables, and an
+/// empty entrypoint.
 pub fn finish(draft: &mut Draft) {
     for variable in &mut draft.container.env {
         *variable = template::escaped(variable);

@@ -228,7 +228,8 @@ fn contradiction(constraints: &BTreeSet<String>) -> Option<String> {
     None
 }
 
-/// The platforms that all lists allow; `None` if there is none. An empty list or field allows any.
+/// Returns the platforms that all lists allow, or `None` if they have none in common. An empty list
+/// or field allows any platform.
 pub fn common_platforms<'p>(lists: impl Iterator<Item = &'p [Platform]>) -> Option<Vec<Platform>> {
     fn narrower<'t>(a: &'t str, b: &'t str) -> Option<&'t str> {
         let usual = |name: &'t str| match name {

@@ -17,18 +17,19 @@ pub struct Image {
     pub pull: Pull,
 }
 
-/// When the registry is asked what a tag means.
+/// When an image tag is resolved to a digest at the registry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pull {
     Always,
-    /// For `latest`, and for a name that the stack does not have yet.
+    /// Resolve `latest`, and any image name that the stack does not use yet.
     #[default]
     Missing,
     Never,
 }
 
 impl ComposeProject {
-    /// The images of the services. Invalid ones are left to [`ComposeProject::translate`].
+    /// Lists the images of the services. Invalid names are skipped here, and reported by
+    /// [`ComposeProject::translate`].
     pub fn images(&self) -> Result<Vec<Image>, Error> {
         let mut images = Vec::new();
         for (key, service) in self.services()? {

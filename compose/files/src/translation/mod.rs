@@ -72,7 +72,7 @@ pub struct ComposeProject {
     pub(crate) working_folder: PathBuf,
     /// The sources of bind mounts that belong to the project, and not to a node.
     pub(crate) own_paths: BTreeSet<PathBuf>,
-    /// Those that are written with `~` or `$HOME`.
+    /// The sources of bind mounts that are written with `~` or `$HOME`.
     pub(crate) home_paths: BTreeSet<PathBuf>,
 }
 
@@ -99,7 +99,7 @@ pub struct Context {
     pub may_overwrite: bool,
     /// The volumes of the stack that have or had data.
     pub volumes: BTreeSet<String>,
-    /// Those that were removed, and whose data a node keeps.
+    /// The volumes that were removed, but whose data a node still keeps.
     pub removed_volumes: BTreeSet<String>,
     /// The record that the last deployment stored about its translation of the project.
     pub record: ProjectRecord,
@@ -146,12 +146,12 @@ pub struct AdoptedVolume {
     pub service: String,
     pub slot: u64,
     pub target: String,
-    /// Where the engine of this machine has its files.
+    /// The folder in which this machine's engine keeps the volume's files.
     pub folder: PathBuf,
 }
 
 impl Context {
-    /// The spec of a service that was translated before.
+    /// Returns the spec of a running service, if it was translated from a Compose project.
     pub fn translated(&self, service: &str) -> Option<&ServiceSpec> {
         self.running.get(service).filter(|spec| labels::text(spec, COMPOSE).is_some())
     }
@@ -167,7 +167,8 @@ impl Context {
         self.volume_files.as_ref()?.get(volume)
     }
 
-    /// The container of that spec.
+    /// Returns the container spec of a running service, if it was translated from a Compose
+    /// project.
     fn container(&self, service: &str) -> Option<&ContainerSpec> {
         self.translated(service)?.container()
     }
@@ -189,7 +190,7 @@ pub struct Translation {
     pub unconfirmed: Vec<String>,
     /// The paths whose data under `docker compose` no new volume gets, as `SERVICE:PATH`.
     pub empty_paths: Vec<String>,
-    /// For each volume with files of the project.
+    /// One merge for each volume that holds files of the project.
     pub merges: Vec<FileMerge>,
     /// The record of this translation, which the next one needs.
     pub record: ProjectRecord,
@@ -198,12 +199,12 @@ pub struct Translation {
 }
 
 impl ComposeProject {
-    /// The name of the project, and of its stack.
+    /// Returns the name of the project, which is also the name of its stack.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The merged files.
+    /// Returns the merged Compose files.
     pub fn files(&self) -> &Project {
         &self.project
     }
@@ -213,7 +214,7 @@ impl ComposeProject {
         &mut self.project
     }
 
-    /// The base of the relative paths in the files.
+    /// Returns the folder against which relative paths in the files are resolved.
     pub fn folder(&self) -> &std::path::Path {
         &self.folder
     }
@@ -251,12 +252,12 @@ impl ComposeProject {
         self.project.variables.peek(variable).is_some_and(crate::source::is_true)
     }
 
-    /// The name in the swarm of the service with this key.
+    /// Returns the swarm name of the service with this key.
     pub fn service_name(&self, key: &str) -> String {
         names::dns_label(&self.name, key)
     }
 
-    /// The names in the swarm of the services whose profiles are not active.
+    /// Returns the swarm names of the services whose profiles are not active.
     pub fn inactive_services(&self) -> BTreeSet<String> {
         self.project.left_out(&self.name).into_iter().collect()
     }

@@ -39,7 +39,8 @@ pub fn keep(stack: &Stack, draft: &mut Draft, context: &Context, report: &mut Re
     }
 }
 
-/// The target and the file of a reference that has no owner and no mode.
+/// Returns the target and the source file of a secret or config reference, unless it sets an owner
+/// or a mode.
 fn plain_file<'t>(
     stack: &'t Stack,
     section: &str,

@@ -56,8 +56,8 @@ impl Earlier {
         self.of(service).iter().find(|mount| Path::new(&mount.target) == target)
     }
 
-    /// For a service that is new: the mounts at this target of the services that have left the
-    /// file.
+    /// Returns the mounts that services removed from the file had at this target. Returns nothing
+    /// unless `service` is new.
     pub fn of_removed(&self, service: &str, target: &Path) -> Vec<&EarlierMount> {
         if self.mounts.contains_key(service) {
             return Vec::new();
@@ -66,7 +66,8 @@ impl Earlier {
         removed.filter_map(|name| self.at(name, target)).collect()
     }
 
-    /// The volumes that the services of the file and of its other profiles had, by service.
+    /// Returns the earlier mounts of the services that are still in the file, including those of
+    /// inactive profiles, ordered by service.
     pub fn of_listed(&self) -> impl Iterator<Item = &EarlierMount> {
         self.mounts.iter().filter(|(name, _)| self.is_in_file(name)).flat_map(|(_, mounts)| mounts)
     }
@@ -84,7 +85,7 @@ impl Earlier {
         self.active.contains(service) || self.is_inactive(service)
     }
 
-    /// The mounts for the record of this deployment.
+    /// Collects the mounts to store in the record of this deployment.
     pub fn next_mounts(&self, drafts: &[Draft], paths: &PathsOfVolumes) -> Vec<EarlierMount> {
         let mut all = Vec::from_iter(self.inactive.iter().flat_map(|name| self.of(name)).cloned());
         for draft in drafts {

@@ -64,12 +64,12 @@ impl<'r> Report<'r> {
         self.notes.insert(Note::new(entry.location(), &entry.path, what, instead));
     }
 
-    /// Like [`Report::note`], about the whole project.
+    /// Adds a note like [`Report::note`], but about the whole project.
     pub fn note_of_project(&mut self, what: String) {
         self.notes.insert(Note::of_project(what));
     }
 
-    /// Like [`Report::warn`], about the whole project.
+    /// Adds a warning like [`Report::warn`], but about the whole project.
     pub fn warn_of_project(&mut self, what: String) {
         self.warnings.insert(Note::of_project(what));
     }

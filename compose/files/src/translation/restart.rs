@@ -13,7 +13,7 @@ use crate::{Error, forms::Entry, tree::Node};
 
 const CONDITION: [&str; 3] = ["deploy", "restart_policy", "condition"];
 
-/// The services whose completion another one waits for.
+/// Returns the services that another one depends on with `service_completed_successfully`.
 pub fn awaited<'t>(services: &[(&str, Entry<'t>)]) -> HashSet<&'t str> {
     let lists =
         services.iter().filter_map(|(_, service)| service.get("depends_on")?.entries().ok());

@@ -26,7 +26,7 @@ fn is_server(draft: &Draft) -> bool {
         })
 }
 
-/// The names that the slots of a service keep. `None` if Skep gives it no host names.
+/// Returns the stable host names of a service's slots, or `None` if Skep assigns it none.
 pub fn host_names(draft: &Draft, context: &Context) -> Option<HostNames> {
     if !is_server(draft) || !draft.container.hostname.is_empty() {
         return None;

@@ -14,7 +14,7 @@ use crate::Objects;
 
 /// Enough for most migrations. A release that never gets healthy is given up after this time.
 pub const START_PERIOD: Duration = Duration::from_secs(10 * 60);
-/// How often an engine checks during the start period, unless it is told otherwise.
+/// The engine's default interval between health checks during the start period.
 const START_INTERVAL: Duration = Duration::from_secs(5);
 const HOST_NAME_BYTES_MAX: usize = 63;
 /// Parts of the names of variables and options whose value is a host.
@@ -97,7 +97,7 @@ fn extend_start_period(draft: &mut Draft, report: &mut Report) {
     report.change(&draft.entry.get("healthcheck").unwrap_or(draft.entry.clone()), what);
 }
 
-/// The names by which a service reaches itself. Those that it may listen on come first.
+/// Returns the names by which a service reaches itself. Those that it may listen on come first.
 fn own_names(draft: &Draft, objects: &Objects, has_check: bool) -> Vec<String> {
     let container = &draft.container;
     if !has_check && !draft.is_single() {
@@ -149,7 +149,7 @@ fn listens_on(container: &ContainerSpec, name: &str) -> bool {
     })
 }
 
-/// The text before and after each place where the name is a whole word.
+/// Returns the text before and after each occurrence of `name` as a whole word.
 fn occurrences<'t>(text: &'t str, name: &'t str) -> impl Iterator<Item = (&'t str, &'t str)> {
     let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     let places = text.match_indices(name).map(|(at, _)| (&text[..at], &text[at + name.len()..]));
@@ -158,8 +158,9 @@ fn occurrences<'t>(text: &'t str, name: &'t str) -> impl Iterator<Item = (&'t st
     })
 }
 
-/// The engine writes the host name into `/etc/hosts`, with the container's address. Further names
-/// can only lead to the loopback address.
+/// Makes `names` resolve inside the container without the swarm's DNS. The engine writes the host
+/// name into `/etc/hosts` with the container's address. Further names can only resolve to the
+/// loopback address.
 fn resolve_locally(
     draft: &mut Draft,
     names: &[String],

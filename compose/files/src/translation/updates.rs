@@ -39,7 +39,7 @@ pub fn start_first(draft: &mut Draft, report: &mut Report) {
     report.change(&draft.entry, what);
 }
 
-/// Why the old and the new task cannot run at the same time.
+/// Returns why the old and the new task cannot run at the same time, or `None` if they can.
 fn obstacle(draft: &Draft) -> Option<String> {
     let mut mounts = draft.mounts.iter().map(|mounted| &mounted.mount);
     let written = mounts.find(|mount| {

@@ -28,7 +28,7 @@ use crate::{
 /// Engines fill in the number of the replica.
 pub const SLOT: &str = "{{.Task.Slot}}";
 pub const FIRST_SLOT: &str = "1";
-/// Where an engine has its data by default.
+/// The engine's default data folder.
 const ENGINE_FOLDER: &str = "/var/lib/docker";
 
 /// Warns of each path that the running service has in another volume.
@@ -144,7 +144,7 @@ fn check_home(
     }
 }
 
-/// The path that the declared volume of a mount binds.
+/// Returns the host path behind a mount, if its declared volume is a bind mount.
 fn device(stack: &Stack, mount: &Entry) -> Option<PathBuf> {
     let key = match mount.node.as_text() {
         Some(text) => volume::short(text).ok()?.source?,

@@ -88,7 +88,7 @@ impl Node {
         }
     }
 
-    /// The value under `key` of a map.
+    /// Returns the value under `key`, if this node is a mapping.
     pub fn get(&self, key: &str) -> Option<&Node> {
         self.as_map()?.get(key)
     }
@@ -106,7 +106,7 @@ impl Node {
         matches!(self.value, Value::Null)
     }
 
-    /// The approximate memory that a copy needs, in bytes.
+    /// Estimates the memory that a copy of this node needs, in bytes.
     pub fn size(&self) -> usize {
         size_of::<Node>()
             + match &self.value {
@@ -120,7 +120,7 @@ impl Node {
             }
     }
 
-    /// The number of nested lists and mappings.
+    /// Returns how deeply lists and mappings are nested in this node.
     pub fn depth(&self) -> usize {
         match &self.value {
             Value::Null | Value::Text(_) => 0,
@@ -129,7 +129,7 @@ impl Node {
         }
     }
 
-    /// The name of its type, for errors.
+    /// Returns the name of the node's type, for error messages.
     pub fn kind(&self) -> &'static str {
         match self.value {
             Value::Null => "null",

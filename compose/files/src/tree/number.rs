@@ -2,7 +2,7 @@
 
 use super::timestamp;
 
-/// The string that Docker makes of an unquoted value: `1.10` becomes `1.1`, and `0755` becomes
+/// Converts an unquoted value to a string as Docker does: `1.10` becomes `1.1`, and `0755` becomes
 /// `493`. Values that YAML reads as strings are unchanged.
 pub fn canonical(text: &str) -> String {
     match text {

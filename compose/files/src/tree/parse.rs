@@ -28,7 +28,7 @@ fn build(text: &str, file: &Arc<File>, budget: &mut Budget) -> Result<Vec<Node>,
     Ok(documents)
 }
 
-/// The events of a parser that is configured to behave like Docker's.
+/// Parses YAML into events, with the parser configured to behave like Docker's.
 pub fn events(text: &str) -> impl Iterator<Item = Result<(Event<'_>, Span), ScanError>> {
     let options = granit_parser::options! {
         strict_indentation: false,

@@ -36,7 +36,7 @@ fn parse_time(text: &str) -> Option<Time> {
     Time::new(digits(hour, 2)?, digits(minute, 2)?, digits(second, 2)?, nanos).ok()
 }
 
-/// The offset, and the name of the zone. Go repeats the offset of a zone that has no name.
+/// Formats a time zone as its offset and its name. Go repeats the offset if the zone has no name.
 fn format_zone(zone: &str) -> Option<String> {
     if matches!(zone, "Z" | "+00:00" | "-00:00") {
         return Some("+0000 UTC".into());

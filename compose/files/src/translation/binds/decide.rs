@@ -23,7 +23,7 @@ pub enum Decision {
     Missing,
     /// The path contains only folders, and becomes an empty volume.
     Empty(Content),
-    /// Its content is sent with each deployment.
+    /// The path's content is sent with each deployment.
     Files(Content),
     /// The path is a volume already, or becomes one with a copy. The flag is set for a single file.
     Volume(Start, bool),

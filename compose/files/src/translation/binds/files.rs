@@ -128,7 +128,8 @@ fn refer(draft: &mut Draft, is_secret: bool, name: String, target: FileTarget) {
     }
 }
 
-/// The owner and mode of a file that everybody can read depend on the checkout and do not matter.
+/// Chooses a file's owner and mode in the container. A world-readable file gets fixed values,
+/// because its own depend on the checkout and do not matter.
 pub fn access_in_container(name: String, uid: u32, gid: u32, mode: u32) -> FileTarget {
     let (uid, gid, mode) = match (mode & 0o004 != 0, mode & 0o111 != 0) {
         (true, false) => (0, 0, 0o444),

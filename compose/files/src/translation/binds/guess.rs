@@ -55,7 +55,7 @@ const KEY_WORDS: [&str; 8] =
 const KEY_MARKS: [&[u8]; 4] =
     [b"PRIVATE KEY-----", b"PRIVATE KEY BLOCK-----", b"AGE-SECRET-KEY-", b"PrivateKey"];
 
-/// The purpose of the content of `source`, which services may write at `targets`.
+/// Guesses the purpose of the content of `source`, which services mount writable at `targets`.
 pub fn purpose(content: &Content, source: &Path, targets: &[&Path]) -> Purpose {
     if targets.is_empty() {
         return Purpose::Read;

@@ -32,7 +32,7 @@ pub fn note(stack: &Stack, source: &Source) {
     stack.trace.bound_path(bound);
 }
 
-/// The decision for a path that is no volume yet.
+/// Decides how an edit deploys a path that is not a volume yet.
 pub fn decide(edit: &Edit, file_system: &FileSystem, source: &Source) -> Decision {
     let Some(bound) = edit.bound_path(&source.relative) else {
         let advice = "run 'skep up' in the project's folder, or use a named volume";

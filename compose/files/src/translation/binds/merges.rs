@@ -44,7 +44,7 @@ pub enum MergeBase {
 }
 
 impl MergeBase {
-    /// The list of what the volume has got.
+    /// Returns the list of files that the volume has received, if it is known.
     pub fn list(&self) -> Option<&VolumeFiles> {
         match self {
             MergeBase::Known(list) => Some(list),
@@ -88,7 +88,7 @@ impl FileMerge {
         (has_code && !self.is_kept).then(|| Vec::from_iter(options).join(" "))
     }
 
-    /// The part of a deployment's request that lets the leader make this merge.
+    /// Builds the part of a deployment request that tells the leader to make this merge.
     pub fn change(&self) -> FileChange {
         let wanted: BTreeSet<_> = self.wanted.files.iter().map(|file| &file.path).collect();
         let before = self.base.list().into_iter().flat_map(|it| &it.files).map(|it| &it.path);
@@ -145,7 +145,8 @@ impl FileMerge {
         self.wanted.paths.insert(path, MountedPath { shown, is_data, follows_git });
     }
 
-    /// The user's choice for a path of the volume, and whether an option names exactly that path.
+    /// Returns the user's choice for a path in the volume, and whether an option names exactly that
+    /// path.
     pub(super) fn choice(&self, choices: &Choices, path: &str) -> (Option<Side>, bool) {
         let absolute = self.absolute(path).unwrap_or_default();
         let Some((side, named)) = choices.above(&absolute) else { return (None, false) };

@@ -23,12 +23,12 @@ pub struct Source<'t> {
     pub absolute: PathBuf,
     /// From the folder of the project, which makes it the same in each checkout.
     pub relative: PathBuf,
-    /// Not empty.
+    /// The bind mounts of this path. There is at least one.
     pub binds: Vec<Bind<'t>>,
-    /// Its place, if that is not the volume of its name.
+    /// Where the path is stored, if that is not the volume named after it.
     pub renamed: Option<project_record::Place>,
     pub decision: Decision,
-    /// Where it is, if it is in a volume.
+    /// The volume and subpath that hold this path, if it is in a volume.
     pub place: Option<Place>,
 }
 

@@ -13,7 +13,7 @@ use crate::{Seed, names, translation::report::Report};
 #[derive(Clone)]
 pub struct Place {
     pub volume: String,
-    /// Empty for the whole volume.
+    /// The path within the volume. Empty for the whole volume.
     pub subpath: PathBuf,
     pub start: Start,
     /// Whether any service may write to the volume.

@@ -20,7 +20,7 @@ use crate::{
 
 #[derive(Default)]
 pub struct Current {
-    /// Those that have a value. The source of a file is not yet [`Source::Git`].
+    /// The inputs that have a value. The source of a file is not yet [`Source::Git`].
     pub(super) inputs: BTreeMap<Key, ProjectInput>,
     /// The services with an `env_file`, and the mounted folders, that were read.
     pub(super) owners: BTreeSet<String>,

@@ -21,7 +21,8 @@ struct Advice {
     is_complete: bool,
 }
 
-/// The path and the text of each source, without its tests and with its strings on one line.
+/// Collects the path and the text of each source file, without its tests and with each string on
+/// one line.
 fn sources(folder: &Path, found: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let (name, path) = (entry.file_name().into_string().unwrap(), entry.path());
@@ -88,7 +89,7 @@ impl Patterns {
     }
 }
 
-/// Why the command line refuses the advice.
+/// Parses the advised command, and returns the error if the command line rejects it.
 fn refusal(root: &mut clap::Command, advice: &Advice) -> Option<String> {
     let words = ["skep"].into_iter().chain(advice.words.iter().map(String::as_str));
     let error = root.try_get_matches_from_mut(words).err()?;

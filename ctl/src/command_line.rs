@@ -36,7 +36,7 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::E
     Ok(arguments)
 }
 
-/// The definition of the command line, with its help.
+/// Builds the definition of the command line, with its help.
 pub fn command() -> clap::Command {
     with_help(Listed::Usual)
 }

@@ -252,7 +252,8 @@ async fn run_connected(command: Command, connection: Connection) -> Result<(), F
     }
 }
 
-/// The help of the group of commands that `words` name, for a line that ends there.
+/// Renders the help of the command group that `words` name, for a command line that ends at that
+/// group.
 pub fn help_of(mut command: clap::Command, words: impl Iterator<Item = String>) -> StyledStr {
     command.build();
     let mut named = command;

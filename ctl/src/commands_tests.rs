@@ -31,7 +31,7 @@ fn commands() -> Vec<(String, Command)> {
     all
 }
 
-/// The options of the command itself.
+/// Returns a command's own options, without positional arguments and global options.
 fn options(command: &Command) -> Vec<&Arg> {
     let is_own = |arg: &&Arg| !arg.is_positional() && arg.get_help_heading() != Some(GLOBAL);
     command.get_arguments().filter(is_own).collect()

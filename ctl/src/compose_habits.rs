@@ -54,7 +54,8 @@ const TIPS: [(&str, &str); 23] = [
     ("up --force-recreate", "'skep restart' replaces the containers"),
 ];
 
-/// The command line as `skep` spells it. `words` begin with the program's name.
+/// Rewrites a command line from Compose's spelling to that of `skep`. `words` begin with the
+/// program's name.
 pub fn respelled(mut words: Vec<OsString>) -> Vec<OsString> {
     let mut options: Vec<OsString> = Vec::new();
     while words.len() > 3

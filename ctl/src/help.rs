@@ -75,7 +75,7 @@ mod tests {
 
     use crate::{command_line::parse, commands::Arguments};
 
-    /// The commands that the help lists for these arguments, sorted.
+    /// Returns the commands that the help lists for these arguments, sorted.
     fn listed(arguments: &str) -> Vec<String> {
         let help = parse(arguments.split(' ').map(Into::into)).unwrap_err().to_string();
         let (commands, _) = help.split_once("Global options").unwrap();

@@ -69,8 +69,8 @@ impl AccessFiles {
         Ok(access)
     }
 
-    /// The options that give another command the same access. Variables of the environment and the
-    /// standard input get the name of a file that the user must write.
+    /// Returns the options that give another command the same access. Secrets from the environment
+    /// or the standard input get the placeholder `FILE`, for a file that the user must write.
     pub fn words(&self, has_variables: bool) -> Vec<String> {
         let mut words = Vec::new();
         for (option, file) in self.given() {
@@ -94,8 +94,9 @@ impl AccessFiles {
         options.into_iter().filter_map(|(option, file)| Some((option, file.as_deref()?)))
     }
 
-    /// The whole file without surrounding white space, as restic reads it. So quotes and `#` are
-    /// part of the password, and stock restic opens the repository with the same file.
+    /// Reads the password as restic does: the whole file without surrounding white space. Quotes
+    /// and `#` are therefore part of the password, and stock restic opens the repository with the
+    /// same file.
     fn password(&self) -> Result<String, Failure> {
         let Some(file) = &self.password_file else {
             return Err(Failure::Usage("--password-file is required".into()));

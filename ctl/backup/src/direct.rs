@@ -13,12 +13,13 @@ use skep_restic::{
     catalog::{Catalog, SWARM_FILE},
 };
 
-/// The backups of all swarms in the repository.
+/// Lists the backups of all swarms in the repository.
 pub async fn catalog(restic: &Restic) -> Result<Catalog, Failure> {
     Ok(Catalog::new(&restic.snapshots().await.map_err(unreadable)?))
 }
 
-/// The backup of a swarm's state with this ID, or else the newest one, and its sealed file.
+/// Finds the backup of a swarm's state with this ID, or else the newest one, and downloads its
+/// encrypted file.
 pub async fn swarm_state(
     restic: &Restic,
     catalog: &Catalog,
@@ -75,7 +76,7 @@ fn newest_state(catalog: &Catalog) -> Result<&Backup, Failure> {
     }
 }
 
-/// The end of a sentence that names the machines whose data a swarm has saved.
+/// Formats a message suffix that names the machines whose data a swarm has backed up.
 pub fn machines(catalog: &Catalog, state: &Backup) -> String {
     let names = Vec::from_iter(catalog.machines(state));
     if names.is_empty() { String::new() } else { format!(", with data of {}", shortened(&names)) }

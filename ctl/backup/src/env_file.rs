@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use skep_input::InvalidValue;
 
-/// The variables of a file. A name without a value takes that of the environment.
+/// Parses the variables in a file's text. A name without a value takes its value from the
+/// environment.
 pub fn parse(text: &str) -> Result<BTreeMap<String, String>, InvalidValue> {
     let lookup = |name: &str| -> Result<_, InvalidValue> { Ok(std::env::var(name).ok()) };
     let mut variables = BTreeMap::new();

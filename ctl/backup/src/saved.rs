@@ -34,8 +34,8 @@ impl Saved {
         Saved { objects, directory }
     }
 
-    /// The wanted objects in the order in which they are restored, with what their services need
-    /// and the swarm lacks.
+    /// Returns the wanted objects in restore order, together with the objects that their services
+    /// need and the swarm lacks.
     pub fn with_references(
         &self,
         wanted: Vec<Selector>,
@@ -104,8 +104,8 @@ impl Saved {
     }
 }
 
-/// The previous spec of a service whose update has canaries or has failed. The new spec must not
-/// reach all tasks by a restore.
+/// Returns the previous spec of a service whose update is in its canary step or has failed. A
+/// restore must not roll the new spec out to all tasks.
 fn stable_spec(service: &Service) -> Option<&ServiceSpec> {
     let phase = UpdatePhase::of(service);
     service

@@ -13,13 +13,13 @@ use skep_records::Typed as _;
 /// The slots of a service whose volumes are named.
 const SLOTS_MAX: usize = 100;
 
-/// The readable pins in a backup.
+/// Decodes the volume pins in a backup, and skips unreadable ones.
 pub fn pins(objects: &StoreSnapshot) -> Vec<VolumePin> {
     let stored = objects.resources.iter().filter(|resource| resource.kind == VolumePin::KIND);
     stored.filter_map(|resource| skep_records::decode(resource).ok()).collect()
 }
 
-/// The lines about the pins that come back with the whole swarm, one for each node.
+/// Describes the pins that a restore of the whole swarm brings back, with one line for each node.
 pub fn of_swarm(pins: &[VolumePin]) -> Vec<String> {
     if pins.is_empty() {
         return Vec::new();
@@ -40,7 +40,7 @@ pub fn of_swarm(pins: &[VolumePin]) -> Vec<String> {
     lines
 }
 
-/// The warnings for a service that gets the `restored` spec in the running swarm.
+/// Collects the warnings for a service that gets the `restored` spec in the running swarm.
 pub fn of_service(
     restored: &ServiceSpec,
     live: Option<&ServiceSpec>,

@@ -36,8 +36,8 @@ use crate::errors::Failure;
 /// The largest reply taken: a listing of a big cluster is far over gRPC's default of 4 MiB.
 pub const REPLY_BYTES_MAX: usize = 256 << 20;
 
-/// How long a daemon may take to open its socket: it is on this machine, and only one that is
-/// frozen does not answer.
+/// Timeout for connecting to the daemon's socket. The daemon is on this machine, so only a frozen
+/// one takes this long.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 /// A daemon from which nothing came for so long is asked whether it still answers, while a call is
 /// under way: what streams has no deadline.
@@ -54,7 +54,7 @@ async fn dial(socket: &Path, limit: Duration) -> io::Result<UnixStream> {
     })
 }
 
-/// The settings of every connection.
+/// Returns the endpoint settings that every connection uses.
 pub fn endpoint() -> Endpoint {
     // The name is only used in `:authority`, which no peer checks.
     Endpoint::from_static("http://skep")
@@ -87,7 +87,7 @@ impl Connection {
         Connection::open_as("skep", socket, timeout).await
     }
 
-    /// Like [`open`](Self::open), with this `user-agent`.
+    /// Connects like [`open`](Self::open), but sends this `user-agent`.
     pub async fn open_as(
         user_agent: &'static str,
         socket: &Path,
@@ -126,7 +126,7 @@ impl Connection {
         Ok(Connection::new(skep_ca::connect::unix_tls(socket), timeout))
     }
 
-    /// The deadline of a usual call.
+    /// Returns the timeout of an ordinary call.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -143,12 +143,12 @@ impl Connection {
         request
     }
 
-    /// The connection itself, for clients of other crates.
+    /// Returns the gRPC channel, for clients of other crates.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }
 
-    /// The cluster's objects.
+    /// Returns the client for the cluster's objects.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
@@ -172,7 +172,7 @@ impl Connection {
         })
     }
 
-    /// The daemon's own life.
+    /// Returns the client for the daemon's own status and lifecycle.
     pub fn daemon(&self) -> DaemonClient<Channel> {
         DaemonClient::new(self.channel.clone())
     }
@@ -202,42 +202,42 @@ impl Connection {
         StatsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the images of nodes.
+    /// Returns the client for the images on nodes.
     pub fn images(&self) -> ImagesClient<Channel> {
         ImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the images that the managers keep.
+    /// Returns the client for the images that the managers store.
     pub fn swarm_images(&self) -> SwarmImagesClient<Channel> {
         SwarmImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for updates of images, and reboots.
+    /// Returns the client for image updates and reboots.
     pub fn maintenance(&self) -> MaintenanceClient<Channel> {
         MaintenanceClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the local volumes of nodes.
+    /// Returns the client for the local volumes of nodes.
     pub fn volumes(&self) -> LocalVolumesClient<Channel> {
         LocalVolumesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the certificates of services.
+    /// Returns the client for the certificates of services.
     pub fn certificates(&self) -> CertificatesClient<Channel> {
         CertificatesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the swarm's repository for backups.
+    /// Returns the client for the swarm's backup repository.
     pub fn repository(&self) -> RepositoryClient<Channel> {
         RepositoryClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// The client for the receivers of notifications.
+    /// Returns the client for the receivers of notifications.
     pub fn notifications(&self) -> NotificationsClient<Channel> {
         NotificationsClient::new(self.channel.clone())
     }
 
-    /// The audit log.
+    /// Returns the client for the audit log.
     pub fn audit(&self) -> AuditClient<Channel> {
         AuditClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
@@ -247,22 +247,22 @@ impl Connection {
         BackupsClient::new(self.channel.clone())
     }
 
-    /// The way back from a backup, for a daemon that is in no swarm.
+    /// Returns the client that restores a backup on a daemon that is in no swarm.
     pub fn restore(&self) -> RestoreClient<Channel> {
         RestoreClient::new(self.channel.clone())
     }
 
-    /// The raft group as this daemon sees it.
+    /// Returns the client for the raft group, as this daemon sees it.
     pub fn raft(&self) -> RaftAdminClient<Channel> {
         RaftAdminClient::new(self.channel.clone())
     }
 
-    /// The stream of committed changes.
+    /// Returns the client that streams committed changes.
     pub fn watch(&self) -> WatchClient<Channel> {
         WatchClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
-    /// Why tasks wait, and where tasks would go.
+    /// Returns the client that explains why tasks are pending, and predicts where tasks would go.
     pub fn scheduling(&self) -> SchedulingClient<Channel> {
         SchedulingClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }

@@ -66,7 +66,7 @@ pub fn capture<T>(command: impl FnOnce() -> T) -> (T, Captured) {
     (result, CAPTURED.take().unwrap_or_default())
 }
 
-/// Like [`capture`], for a command that reads files.
+/// Runs a command like [`capture`], and lets it read the files in `uploads`.
 pub fn capture_with<T>(uploads: Uploads, command: impl FnOnce() -> T) -> (T, Captured) {
     UPLOADS.set(uploads);
     let result = capture(command);
@@ -74,7 +74,8 @@ pub fn capture_with<T>(uploads: Uploads, command: impl FnOnce() -> T) -> (T, Cap
     result
 }
 
-/// The only files that a captured command may name. `None` for other commands.
+/// Returns the only files that a captured command may read, or `None` if the command is not
+/// captured.
 pub fn uploads() -> Option<Uploads> {
     is_captured().then(|| UPLOADS.with_borrow(Clone::clone))
 }

@@ -177,7 +177,7 @@ impl Failure {
         }
     }
 
-    /// The code of the process that ends with this failure.
+    /// Returns the exit code of a process that ends with this failure.
     pub fn exit_code(&self) -> u8 {
         match self {
             Failure::Usage(_) => EXIT_USAGE,
@@ -202,7 +202,7 @@ impl Failure {
         matches!(self, Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
-    /// The code of a refused call.
+    /// Returns the gRPC status code, if the failure is that of a call.
     pub fn code(&self) -> Option<Code> {
         match self {
             Failure::Call { status, .. } => Some(status.code()),
@@ -239,8 +239,8 @@ impl Failure {
     }
 }
 
-/// Why a command cannot work now, and what to do, if the daemon is not an active manager or reports
-/// an error.
+/// Explains why a command cannot work now and what to do, if the daemon is not an active manager or
+/// reports an error.
 pub fn state_hint(daemon: &GetStatusResponse) -> Option<String> {
     let advice = advice(daemon)?;
     Some(match daemon.state() {

@@ -18,13 +18,13 @@ use crate::errors::{Failure, one_line};
 /// a mistake, and is better refused here than read into memory.
 pub const PAYLOAD_BYTES_MAX: u64 = 4 << 20;
 
-/// The data of a secret or a config, which cannot be empty.
+/// Reads the data of a secret or a config. Fails if the file is empty.
 pub fn payload(file: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let data = bytes(file, PAYLOAD_BYTES_MAX)?;
     if data.is_empty() { Err(empty(file)) } else { Ok(data) }
 }
 
-/// The content of `file`, byte for byte; `-` is the standard input.
+/// Reads `file` byte for byte, and fails if it exceeds `bytes_max`. `-` is the standard input.
 pub fn bytes(file: &str, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let failed = |source| Failure::Input { what: name_of(file), source };
     let mut bytes = Zeroizing::new(Vec::new());
@@ -36,8 +36,8 @@ pub fn bytes(file: &str, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, Failure> 
     Ok(bytes)
 }
 
-/// The text in a file of any usual encoding, with `\n` as the end of lines; `-` is the standard
-/// input.
+/// Reads a text file in any common encoding, and converts its line endings to `\n`. `-` is the
+/// standard input.
 pub fn text(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let file = path.to_string_lossy();
     skep_input::read(open(&file)?)
@@ -45,7 +45,8 @@ pub fn text(path: &Path) -> Result<Zeroizing<String>, Failure> {
         .map_err(|source| no_text(&name_of(&file), source))
 }
 
-/// Like [`text`], for a file of the program's own settings, which the dashboard reads too.
+/// Reads a file like [`text`], but always from disk. This is for the program's own settings, which
+/// the dashboard reads too.
 pub fn settings(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let bytes = File::open(path).map_err(TextError::from).and_then(skep_input::read);
     bytes
@@ -53,8 +54,8 @@ pub fn settings(path: &Path) -> Result<Zeroizing<String>, Failure> {
         .map_err(|source| no_text(&path.to_string_lossy(), source))
 }
 
-/// The PEM in a file of any usual encoding. Its bytes are kept where they can be: join tokens carry
-/// a digest of them.
+/// Reads a PEM file in any common encoding. Its bytes are preserved where possible, because join
+/// tokens carry a digest of them.
 pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let file = path.to_string_lossy();
     let pem = skep_input::read(open(&file)?)
@@ -63,7 +64,7 @@ pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     if pem.trim_ascii().is_empty() { Err(empty(&file)) } else { Ok(pem) }
 }
 
-/// The refusal of a file without content.
+/// Builds the error for an empty file.
 pub fn empty(file: &str) -> Failure {
     Failure::Invalid(format!("{} is empty", one_line(&name_of(file))))
 }
@@ -182,7 +183,7 @@ pub fn pairs(given: &[String]) -> BTreeMap<String, String> {
     given.iter().map(pair).collect()
 }
 
-/// The environment of this process.
+/// Returns the environment variables of this process, except those that are not valid UTF-8.
 pub fn variables() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

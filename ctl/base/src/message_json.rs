@@ -27,7 +27,8 @@ pub fn own_message_json(name: &str, message: &impl Message) -> Json {
     object(&dynamic(&format!("skep.v1.{name}"), message))
 }
 
-/// The message with fields that can be enumerated. `name` is the full name of its type.
+/// Converts a message to a dynamic one, whose fields can be enumerated. `name` is the full name of
+/// its protobuf type.
 pub fn dynamic(name: &str, message: &impl Message) -> DynamicMessage {
     let descriptor = DESCRIPTORS.get_message_by_name(name).expect("the caller names a message");
     let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec());

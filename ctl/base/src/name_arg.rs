@@ -18,7 +18,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kind that a group of commands such as `skep service` manages.
+    /// Returns the kind of object that a command group such as `skep service` manages.
     pub fn of_group(command: &str) -> Option<Kind> {
         Some(match command {
             "config" => Kind::Config,
@@ -82,7 +82,7 @@ impl NameArg {
         }
     }
 
-    /// The text that completion appends to the name.
+    /// Returns the suffix that completion appends to the name.
     pub fn end(&self) -> &'static str {
         self.end
     }

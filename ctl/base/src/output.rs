@@ -87,7 +87,7 @@ pub const fn column(field: &'static str, heading: &'static str) -> Column {
     Column { field, heading }
 }
 
-/// The columns without the last one, if no row has anything in it.
+/// Drops the last column if it is empty in every row.
 pub fn without_empty_last<'c>(columns: &'c [Column], rows: &[Value]) -> &'c [Column] {
     match columns.split_last() {
         Some((last, others)) if rows.iter().all(|row| row[last.field] == "") => others,
@@ -99,12 +99,12 @@ pub fn without_empty_last<'c>(columns: &'c [Column], rows: &[Value]) -> &'c [Col
 pub struct Output(Stream);
 
 impl Output {
-    /// The output of the running command.
+    /// Returns the standard output of the running command.
     pub fn stdout() -> Output {
         Output(Stream::Out)
     }
 
-    /// The output of work whose results are only messages, because another program has stdout.
+    /// Returns an output that writes to standard error, for use while another program owns stdout.
     pub fn stderr() -> Output {
         Output(Stream::Err)
     }
@@ -132,7 +132,8 @@ impl Output {
         self.list_values(columns, rows.iter(), options)
     }
 
-    /// Like [`list`](Self::list), for long listings whose rows have a text for each column.
+    /// Prints rows like [`list`](Self::list), but takes a string for each column. Meant for long
+    /// listings.
     pub fn list_texts<'r>(
         &mut self,
         columns: &[Column],
@@ -299,7 +300,7 @@ fn append_row<'r>(
 /// Length of a shortened ID.
 const SHORT_ID_LEN: usize = 12;
 
-/// The beginning of an id, as tables show it.
+/// Truncates an ID to the length that tables show.
 pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID_LEN).unwrap_or(id)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::errors::one_line;
 
-/// Where values begin: behind the longest of the usual headings.
+/// The column at which values begin, just after the longest of the usual headings.
 const VALUES_AT: usize = 16;
 
 /// The lines of a page. Names and texts come from other machines, so nothing in them may drive the

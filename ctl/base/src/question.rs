@@ -39,7 +39,7 @@ pub fn confirm(question: &str, otherwise: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Like [`confirm`], for a warning that begins with a noun, such as "service db gets…".
+/// Asks like [`confirm`], with a warning that begins with a noun, such as "service db gets…".
 pub fn confirm_warning(warning: &str) -> Result<(), Failure> {
     let unchanged = "nothing was changed";
     let otherwise =

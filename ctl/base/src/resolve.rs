@@ -11,7 +11,7 @@ use crate::{
     objects::{Selection, Stored},
 };
 
-/// The one object that `given` names.
+/// Finds the one object that `given` identifies by ID, name or unique ID prefix.
 pub async fn resolve<S: Stored>(connection: &Connection, given: &str) -> Result<S, Failure> {
     // A stock leader would match every object with an empty prefix.
     if given.is_empty() {
@@ -41,7 +41,7 @@ pub async fn resolve<S: Stored>(connection: &Connection, given: &str) -> Result<
     Err(Failure::NotFound { noun: S::NOUN, name: given.to_owned() })
 }
 
-/// Like [`resolve`], but `self` names the node that the daemon runs on.
+/// Finds a node like [`resolve`], but `self` names the node that the daemon runs on.
 pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, Failure> {
     if given != "self" {
         return resolve(connection, given).await;
@@ -50,12 +50,12 @@ pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, 
     resolve(connection, &own).await
 }
 
-/// The id of the node that the daemon runs on.
+/// Returns the ID of the node that the daemon runs on.
 pub async fn own_node_id(connection: &Connection) -> Result<String, Failure> {
     Ok(machines::own_id(&connection.status().await?).to_owned())
 }
 
-/// The object with this name, if there is one.
+/// Finds the object with this name, or returns `None` if there is none.
 pub async fn named<S: Stored>(connection: &Connection, name: &str) -> Result<Option<S>, Failure> {
     match resolve::<S>(connection, name).await {
         Ok(found) => Ok(Some(found)),

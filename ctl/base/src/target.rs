@@ -23,7 +23,7 @@ use crate::{
 /// Holds a token of a user, or the ID token of a pipeline.
 pub(crate) const TOKEN_VARIABLE: &str = "SKEP_TOKEN";
 
-/// They take precedence over the current context.
+/// The environment variables that select a daemon. They take precedence over the current context.
 pub(crate) const TARGET_VARIABLES: [&str; 3] = ["SKEP_HOST", "SKEP_CONTEXT", "SKEP_SOCKET"];
 
 /// The global options that choose the target.
@@ -51,7 +51,7 @@ pub enum Target {
     Remote(Remote),
 }
 
-/// The value of the token's variable, unless it is empty.
+/// Reads the token's environment variable. Returns `None` if it is unset or empty.
 pub(crate) fn token_variable() -> Option<Zeroizing<String>> {
     let text = Zeroizing::new(env::var_os(TOKEN_VARIABLE)?.to_string_lossy().into_owned());
     // Some files of variables keep the quotes.
@@ -132,7 +132,7 @@ impl Target {
         self.open_as("skep", timeout).await
     }
 
-    /// Like [`open`](Self::open), with this `user-agent`.
+    /// Connects like [`open`](Self::open), but sends this `user-agent`.
     pub async fn open_as(
         &self,
         user_agent: &'static str,
@@ -143,7 +143,8 @@ impl Target {
         Ok(connection)
     }
 
-    /// Like [`open`](Self::open), for the commands that report on a daemon of any version.
+    /// Connects like [`open`](Self::open), but skips the version check. For commands that report on
+    /// a daemon of any version.
     pub async fn open_any_version(&self, timeout: Duration) -> Result<Connection, Failure> {
         self.connect("skep", timeout).await
     }
@@ -168,7 +169,8 @@ impl Target {
         Ok(connection.on_behalf_of(&OnBehalfOf { token, browser: None }))
     }
 
-    /// The control socket, for a command that needs root's rights on this machine.
+    /// Returns the control socket for a command that needs root on this machine. Fails if a user's
+    /// token is set.
     pub fn socket_of_root(&self) -> Result<&Path, Failure> {
         let socket = self.socket()?;
         if user_token_variable().is_some() {
@@ -179,7 +181,7 @@ impl Target {
         Ok(socket)
     }
 
-    /// The control socket, for a command that is about this machine.
+    /// Returns the control socket for a command about this machine. Fails if the target is remote.
     pub fn socket(&self) -> Result<&Path, Failure> {
         match self {
             Target::Socket(socket) => Ok(socket),

@@ -38,11 +38,12 @@ const PASSWORD_CHARS_MIN: usize = 12;
 
 /// The way in which users sign in.
 pub enum Access {
-    /// With links that work once. There is always one that is unused; each is sent here.
+    /// Browsers sign in with single-use links. One unused link always exists, and each new one is
+    /// sent on this channel.
     Links(watch::Sender<String>),
     /// Users sign in with a password.
     Password(Password),
-    /// Only as users of the swarm, which is possible with the others too.
+    /// Browsers sign in only as users of the swarm. The other modes allow that too.
     Users,
 }
 
@@ -164,7 +165,8 @@ impl Sessions {
         secret
     }
 
-    /// The session with this secret, and its user if it has one. It counts as used.
+    /// Finds the session with this secret and resets its idle timer. The inner option is the
+    /// session's user, if it has one.
     pub fn find(&self, secret: &str, now: Instant) -> Option<Option<Arc<User>>> {
         let given = hashed(secret);
         let mut state = self.lock();

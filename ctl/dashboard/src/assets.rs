@@ -41,7 +41,7 @@ const ALL: &[Asset] = assets! {
     "topology-layout.js" "types.js" "words.js"
 };
 
-/// The file of this name.
+/// Finds the embedded file with this name.
 pub fn find(name: &str) -> Option<&'static Asset> {
     ALL.iter().find(|asset| asset.name == name)
 }
@@ -57,7 +57,7 @@ impl Asset {
         }
     }
 
-    /// The file, unless the browser has it already.
+    /// Responds with the file, unless the browser's cached copy has the same ETag.
     pub fn answer(&self, headers: &HeaderMap) -> Response {
         let digest = digest(&SHA256, self.content);
         let digest = data_encoding::HEXLOWER.encode(&digest.as_ref()[..8]);

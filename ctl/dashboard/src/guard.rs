@@ -68,7 +68,7 @@ impl FromStr for PublicUrl {
 }
 
 impl Hosts {
-    /// The scheme of the dashboard's URLs.
+    /// Returns the scheme of the dashboard's URLs.
     pub fn scheme(&self) -> &'static str {
         match self {
             Hosts::Loopback => "http",
@@ -83,14 +83,14 @@ impl Hosts {
         }
     }
 
-    /// The origin of the pages that a request for this host and port comes from.
+    /// Returns the dashboard's own origin for a request to this host and port.
     pub fn origin(&self, host: &str) -> String {
         let host = if let Hosts::Proxy(url) = self { url.authority.as_str() } else { host };
         format!("{}://{host}", self.scheme())
     }
 
-    /// The address of the browser. Behind a proxy, which is on this machine or in a private
-    /// network, it is the one that the proxy has added.
+    /// Returns the browser's IP address. Behind a proxy on this machine or in a private network,
+    /// that is the last address in `X-Forwarded-For`.
     pub(crate) fn browser(&self, request: &http::request::Parts) -> Option<IpAddr> {
         let peer = request.extensions.get::<Peer>().and_then(|peer| peer.0);
         let is_near = peer.is_some_and(|addr| match addr {
@@ -134,8 +134,8 @@ impl Hosts {
     }
 }
 
-/// The host and port that the request is for, if they are ours and none but our own pages can have
-/// sent it.
+/// Checks that a request is addressed to the dashboard and is not cross-site. Returns its host and
+/// port.
 pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Authority, Refusal> {
     let text = |name| headers.get(name).map(|value: &HeaderValue| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).and_then(|host| host.parse::<Authority>().ok());

@@ -35,7 +35,7 @@ use crate::{
 /// Seconds until a browser forgets its session; the server forgets one that is idle long before.
 const SESSION_SECONDS: u32 = 365 * 24 * 3600;
 
-/// How long a person may take at the page of a provider.
+/// How long the user may take to sign in at the identity provider.
 const ATTEMPT_SECONDS: u32 = 600;
 
 /// The ends of the names of the two cookies.
@@ -73,7 +73,7 @@ impl Browser {
         self.session.is_some()
     }
 
-    /// The user on whose behalf this browser's calls are made.
+    /// Returns the user on whose behalf this browser's calls are made.
     pub fn on_behalf_of(&self) -> OnBehalfOf {
         OnBehalfOf { token: self.user.as_ref().map(|user| user.token.clone()), browser: self.addr }
     }

@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 
 use crate::live::Live;
 
-/// How often the grants are read again while the swarm is followed for the user.
+/// Interval at which the user's grants are read again while the swarm is watched for them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The daemon answers from memory.
@@ -26,7 +26,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A manager waits up to 5 s for a leader before it accepts a token, and nothing repeats a sign-in.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long the swarm is still followed after the last page was closed.
+/// How long the swarm is still watched after the user's last page was closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The user of one session.
@@ -52,7 +52,7 @@ struct Following {
     _tasks: JoinSet<()>,
 }
 
-/// The grants of whoever calls on this channel.
+/// Fetches the grants of the user who is authenticated on this channel.
 pub async fn grants(channel: Channel) -> Result<Vec<Grant>, Status> {
     grants_within(channel, CALL_TIMEOUT).await
 }
@@ -100,7 +100,8 @@ impl User {
         }
     }
 
-    /// The swarm as the user sees it, and a token that is cancelled when that ends.
+    /// Returns the swarm's live state as this user sees it, and a token that is cancelled when the
+    /// watch ends. Starts the watch if necessary.
     pub fn live(self: &Arc<User>) -> (Live, CancellationToken) {
         let mut state = self.lock();
         let following = state.following.get_or_insert_with(|| {

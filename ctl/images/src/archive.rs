@@ -16,7 +16,7 @@ use skep_oci::{Config, DOCUMENT_BYTES_MAX, digest, manifest};
 use crate::{invalid, no_temporary_file, temporary_file, upload::decompressed};
 
 const FILES_MAX: usize = 10_000;
-/// Where a tar archive has its mark.
+/// The offset and the value of the magic bytes in a tar archive.
 const MAGIC: (u64, &[u8; 5]) = (257, b"ustar");
 
 /// The image of one platform.
@@ -83,7 +83,7 @@ impl Archive {
         Ok(Archive { parts })
     }
 
-    /// The name that the image had in Docker.
+    /// Returns the name that the image had in Docker.
     pub fn name(&self) -> Option<String> {
         self.saved()?.into_iter().next()?.repo_tags?.into_iter().next()
     }
@@ -174,7 +174,7 @@ fn list(mut file: File) -> io::Result<BTreeMap<PathBuf, Part>> {
     Ok(parts)
 }
 
-/// The path without `.` and `..`. It is only a key: nothing is unpacked.
+/// Removes `.` and `..` from a path. The result is only a lookup key: nothing is unpacked.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for component in path.components() {
@@ -211,7 +211,7 @@ mod tests {
 
     const LAYER: &[u8] = &[7; 3000];
 
-    /// As Docker 20 saves an image that has one layer twice.
+    /// Builds an archive as Docker 20 saves an image that has the same layer twice.
     fn saved() -> Vec<u8> {
         let layer = digest::of(LAYER);
         let config = format!(

@@ -46,10 +46,10 @@ pub struct Builds<'a> {
 
 /// A service with `build`.
 pub struct Service {
-    /// Its name in the file.
+    /// The service's key in the Compose file.
     pub key: String,
     pub constraints: Vec<String>,
-    /// Its `platform`, if it has one.
+    /// The service's `platform` field, if it has one.
     pub platform: Option<String>,
     /// Whether `build` has `platforms`.
     pub lists_platforms: bool,
@@ -59,13 +59,13 @@ pub struct Service {
 
 /// The image of a service.
 pub struct Built {
-    /// For specs.
+    /// The image name to use in service specs.
     pub name: String,
     /// The start period of its health check; `None` if it has no check.
     pub start_period: Option<Duration>,
 }
 
-/// The name that the managers pin to the last build of a service.
+/// Returns the image name that the managers resolve to the last build of a service.
 pub fn last_image(stack: &str, key: &str) -> String {
     format!("{HOST}/{}:{TAG}", repository(stack, &image_name(key)))
 }
@@ -245,7 +245,7 @@ async fn untag(tag: &str) {
     }
 }
 
-/// Only the user can read it.
+/// Writes `text` to a temporary YAML file that only the user can read.
 fn temporary(text: &str) -> Result<tempfile::NamedTempFile, Failure> {
     let mut file =
         tempfile::Builder::new().suffix(".yaml").tempfile().map_err(no_temporary_file)?;

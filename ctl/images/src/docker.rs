@@ -16,7 +16,7 @@ pub struct LocalImage {
     pub id: String,
     #[serde(rename = "RootFS")]
     root: RootFs,
-    /// Only the containerd image store has it.
+    /// Present only if the engine uses the containerd image store.
     descriptor: Option<serde::de::IgnoredAny>,
     #[serde(default)]
     config: serde_json::Value,
@@ -36,12 +36,12 @@ impl LocalImage {
         })
     }
 
-    /// The digests of its uncompressed layers.
+    /// Returns the digests of the image's uncompressed layers.
     pub fn layers(&self) -> &[String] {
         &self.root.layers
     }
 
-    /// The start period of its health check; `None` if it has no check.
+    /// Returns the start period of the image's health check, or `None` if it has no check.
     pub fn start_period(&self) -> Option<Duration> {
         let check = &self.config["Healthcheck"];
         let nanoseconds = check["StartPeriod"].as_u64().unwrap_or(0);
@@ -67,7 +67,8 @@ pub struct Compose {
 }
 
 impl Compose {
-    /// The plugin, or else the program of its own. `None` without version 2 or a newer one.
+    /// Finds Docker Compose: the CLI plugin, or else the standalone program. Returns `None` unless
+    /// version 2 or newer is installed.
     pub async fn find() -> Option<Compose> {
         for (program, words) in [("docker", &["compose"][..]), ("docker-compose", &[])] {
             let mut version = command(program);

@@ -70,7 +70,8 @@ pub async fn images(connection: &Connection) -> Result<ListSwarmImagesResponse, 
     Ok(listed.map_err(Failure::call("list the images"))?.into_inner())
 }
 
-/// The paths that these images of the swarm declare with `VOLUME`. Unknown ones are left out.
+/// Fetches the paths that these images in the swarm declare with `VOLUME`. Unknown images are left
+/// out.
 pub async fn declared_volumes(
     connection: &Connection,
     names: &[&str],

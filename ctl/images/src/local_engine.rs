@@ -24,7 +24,8 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add
 pub struct LocalEngine(PathBuf);
 
 impl LocalEngine {
-    /// The engine of Docker's context, unless it is on another machine. Docker is asked only once.
+    /// Returns the engine of Docker's current context, unless it is on another machine. The result
+    /// is cached.
     pub async fn get() -> Option<&'static LocalEngine> {
         static ENGINE: OnceCell<Option<LocalEngine>> = OnceCell::const_new();
         ENGINE.get_or_init(LocalEngine::locate).await.as_ref()
@@ -44,7 +45,8 @@ impl LocalEngine {
         LocalImage::parse(&self.call(Method::GET, &format!("images/{name}/json")).await?)
     }
 
-    /// The names of the images that match one of the patterns. Empty if the call fails.
+    /// Lists the names of the images that match one of the patterns. Returns none if the call
+    /// fails.
     pub async fn names(&self, patterns: &[String]) -> Vec<String> {
         let path = format!("images/json?filters={}", json!({ "reference": patterns }));
         let images = self.call(Method::GET, &path).await.unwrap_or_default();

@@ -64,7 +64,7 @@ impl Sending<'_> {
         Ok(image)
     }
 
-    /// The image that was last made of the same source.
+    /// Finds the image in the swarm that was last made from the same source.
     pub async fn known(&self) -> Result<Option<SwarmImage>, Failure> {
         let (ids, repository) = (self.source_ids(), self.repository());
         let images = list::images(self.connection).await?.images.into_iter();
@@ -110,7 +110,8 @@ impl Sending<'_> {
         self.put(configs).await
     }
 
-    /// The managers copy the layers meanwhile, so the call has no deadline.
+    /// Stores the image in the swarm. The call has no deadline, because the managers copy the
+    /// layers during it.
     async fn put(&self, configs: Vec<String>) -> Result<SwarmImage, Failure> {
         let request =
             PutSwarmImageRequest { configs, source_ids: self.source_ids(), ..self.request.clone() };

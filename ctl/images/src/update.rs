@@ -191,7 +191,7 @@ fn step(update: &ImageUpdate) -> Option<String> {
     }
 }
 
-/// The line about an update that has succeeded, or its failure.
+/// Returns the message for an update that has succeeded, or else its failure.
 fn outcome(update: &ImageUpdate) -> Result<String, Failure> {
     let (names, image) = (service_names(update), shown(&update.image));
     let why = one_line(&update.message);

@@ -31,7 +31,7 @@ const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 /// The bytes and layers that have been sent so far.
 #[derive(Debug, Default)]
 pub struct Sent {
-    /// As they have travelled.
+    /// The number of bytes, as they were sent over the wire.
     pub bytes: AtomicU64,
     /// Their digests. After an outage, a layer may travel again.
     pub layers: Mutex<BTreeSet<String>>,
@@ -52,7 +52,7 @@ impl Uploader {
         Uploader { connection, stack, runtime: Handle::current(), sent: Arc::default() }
     }
 
-    /// Those of the blobs that the manager lacks.
+    /// Returns the digests of the blobs that the manager lacks.
     pub async fn missing(&self, digests: &[String]) -> Result<BTreeSet<String>, Failure> {
         let request =
             ListMissingBlobsRequest { stack: self.stack.clone(), digests: digests.into() };
@@ -79,8 +79,8 @@ impl Uploader {
         Ok(())
     }
 
-    /// Like [`layer`](Self::layer) for one whose digest is unknown: it travels only if it turns out
-    /// to be `wanted`.
+    /// Uploads a layer like [`layer`](Self::layer), when its digest is not known yet. The layer is
+    /// hashed first, and sent only if it is `wanted`.
     pub fn layer_if(&self, layer: impl Read, wanted: &BTreeSet<String>) -> Result<(), Failure> {
         let (mut layer, mut copy) = (decompressed(layer)?, temporary_file()?);
         let mut hasher = Hasher::default();
@@ -121,7 +121,7 @@ impl Uploader {
     }
 }
 
-/// The content of a file that may be compressed with gzip or zstd.
+/// Returns a reader that decompresses `file` if it is compressed with gzip or zstd.
 pub fn decompressed<'r>(file: impl Read + 'r) -> Result<Box<dyn Read + 'r>, Failure> {
     let (mut file, mut start) = (file, Vec::new());
     let read = file.by_ref().take(ZSTD.len() as u64).read_to_end(&mut start);

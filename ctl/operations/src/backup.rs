@@ -52,7 +52,7 @@ pub async fn receive(
     Ok(facts)
 }
 
-/// The backup in a few words.
+/// Summarizes a backup: its numbers of nodes, services and tasks, and its time.
 pub fn summary(facts: &BackupFacts) -> String {
     let of = |kind: &str| match facts.objects.get(kind).copied().unwrap_or_default() {
         1 => format!("1 {kind}"),
@@ -62,7 +62,7 @@ pub fn summary(facts: &BackupFacts) -> String {
     format!("{}, {} and {} at {time}", of("node"), of("service"), of("task"))
 }
 
-/// The time of the backup in RFC 3339 format.
+/// Formats the time of the backup in RFC 3339.
 pub fn created_at(facts: &BackupFacts) -> String {
     let since = Duration::from_secs(u64::try_from(facts.created_at).unwrap_or_default());
     let time = UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH);

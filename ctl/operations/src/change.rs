@@ -92,7 +92,7 @@ pub async fn roll_back(connection: &Connection, given: &str) -> Result<Service, 
     Err(contended(given))
 }
 
-/// The service after the update; `None` on a version conflict.
+/// Sends one update. Returns the updated service, or `None` on a version conflict.
 async fn send(
     connection: &Connection,
     given: &str,

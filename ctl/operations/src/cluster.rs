@@ -17,7 +17,7 @@ const UPDATE_ATTEMPTS_MAX: usize = 10;
 /// Label of the cluster's spec that says how the raft group ticks; skepd reads it. Without it the
 /// group ticks as SwarmKit does.
 pub const TIMING_LABEL: &str = "skep.raft.timing";
-/// Its value for fast ticks, which stock managers cannot follow.
+/// The value of the timing label that selects fast raft ticks, which stock managers cannot follow.
 const TIMING_FAST: &str = "fast";
 
 /// Whether the raft group ticks fast.
@@ -36,7 +36,7 @@ pub fn set_fast_timing(spec: &mut ClusterSpec, fast: bool) {
     };
 }
 
-/// The cluster that the daemon belongs to.
+/// Fetches the cluster that the daemon belongs to.
 pub async fn cluster(connection: &Connection) -> Result<Cluster, Failure> {
     let request = connection.request(ListClustersRequest::default());
     let reply = connection.control().list_clusters(request).await;
@@ -106,7 +106,7 @@ pub async fn update_node(
     Err(Failure::Contended { doing: doing(), attempts: UPDATE_ATTEMPTS_MAX })
 }
 
-/// The pinned volumes. Under a stock leader there are none.
+/// Lists the pinned volumes. Under a stock leader there are none.
 pub async fn pinned_volumes(
     connection: &Connection,
 ) -> Result<Vec<skep_proto::skep::LocalVolume>, Failure> {

@@ -21,7 +21,7 @@ pub enum Difference {
 }
 
 impl Difference {
-    /// The path of the field.
+    /// Returns the path of the field that differs.
     pub fn field(&self) -> &str {
         let (Difference::Added { field, .. }
         | Difference::Removed { field, .. }
@@ -41,8 +41,8 @@ impl Difference {
     }
 }
 
-/// The differences of two JSON objects, in the order of their fields. Elements of a list are
-/// compared as wholes, and wherever they stand.
+/// Lists the differences between two JSON objects, ordered by field. List elements are compared as
+/// wholes, regardless of their position.
 pub fn differences(old: &Value, new: &Value) -> Vec<Difference> {
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     fields(String::new(), old, &mut before);
@@ -78,7 +78,7 @@ fn removed(field: &str, old: &str) -> Difference {
     Difference::Removed { field: field.into(), old: old.into() }
 }
 
-/// The values of each field by its path; a list has several.
+/// Flattens a JSON value into `found`, by field path. A list gives its path several values.
 fn fields(path: String, value: &Value, found: &mut BTreeMap<String, Vec<String>>) {
     match value {
         Value::Null => {}
@@ -103,7 +103,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// The items of `these` that are not in `others`. Duplicates are counted.
+/// Returns the items of `these` that are not in `others`. Duplicates are counted.
 fn without(these: &[String], others: &[String]) -> Vec<String> {
     let mut counts: HashMap<&str, usize> = HashMap::new();
     for other in others {

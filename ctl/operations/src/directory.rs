@@ -10,7 +10,7 @@ use skep_ctl_base::{
 use skep_deployer::references::Directory;
 use skep_proto::swarmkit::{Config, Network, Secret};
 
-/// The networks, secrets and configs of the swarm.
+/// Fetches the names and IDs of the swarm's networks, secrets and configs.
 pub async fn directory(connection: &Connection) -> Result<Directory, Failure> {
     Ok(Directory {
         networks: listed::<Network>(connection).await?,
@@ -19,7 +19,7 @@ pub async fn directory(connection: &Connection) -> Result<Directory, Failure> {
     })
 }
 
-/// The IDs of objects by name.
+/// Maps the names of objects to their IDs.
 pub fn ids<S: Stored>(objects: &[S]) -> HashMap<String, String> {
     objects.iter().map(|object| (object.name().to_owned(), object.id().to_owned())).collect()
 }

@@ -41,7 +41,7 @@ fn drain_of<'l>(listing: &'l ListMovesResponse, node: &str) -> Option<&'l NodeDr
     listing.nodes.iter().find(|drain| drain.node_id == node && drain.draining)
 }
 
-/// How many tasks a node still has that is being emptied: "12 tasks left". Empty for others.
+/// Formats how many tasks remain on a draining node: "12 tasks left". Empty for other nodes.
 pub fn tasks_left(listing: &ListMovesResponse, node: &str) -> String {
     drain_of(listing, node).map(|drain| count(drain.tasks_left)).unwrap_or_default()
 }
@@ -50,7 +50,7 @@ fn count(tasks: u64) -> String {
     if tasks == 1 { "1 task left".into() } else { format!("{tasks} tasks left") }
 }
 
-/// The emptying of a node in the shape of inspected objects; null if it is not being emptied.
+/// Describes the drain of a node as JSON for `inspect`. Null if the node is not draining.
 pub fn drain_value(listing: &ListMovesResponse, node: &str) -> Value {
     let Some(drain) = drain_of(listing, node) else { return Value::Null };
     let moves = listing.moves.iter().filter(|task| task.node_id == node);

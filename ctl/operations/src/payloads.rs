@@ -15,7 +15,7 @@ use skep_proto::swarmkit::{
 };
 use tonic::Status;
 
-/// The secrets or configs that `selection` names.
+/// Lists the secrets or configs that match `selection`.
 pub async fn list(
     connection: &Connection,
     kind: Kind,

@@ -46,7 +46,7 @@ pub fn placement_lines(
     lines
 }
 
-/// Why the new tasks of a plan find no node, as text.
+/// Explains why the new tasks of a plan would find no node.
 pub(crate) fn waiting_lines(placement: &PlacementExplanation) -> Vec<String> {
     placement_lines(placement, &["pending tasks".to_owned()], NODES_SHOWN)
 }

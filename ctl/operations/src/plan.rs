@@ -21,7 +21,7 @@ const COLUMNS: &[Column] = &[
     column("To", "TO"),
 ];
 
-/// How many tasks are listed; the counts are of all.
+/// Maximum number of tasks that are listed. The counts still cover all tasks.
 const TASKS_SHOWN: usize = 100;
 
 /// Prints what would become of the tasks if `spec` took effect. Says whether the daemon can tell.
@@ -59,7 +59,7 @@ pub async fn show(
     Ok(true)
 }
 
-/// The plan in a few sentences.
+/// Summarizes the plan in a few lines.
 fn summary(plan: &PlanResponse) -> Vec<String> {
     let PlanResponse { created, replaced, stopped, kept, waiting, .. } = plan;
     let mut lines = vec![format!(

@@ -242,7 +242,7 @@ async fn check_ports(connection: &Connection) -> Result<(), Failure> {
 }
 
 impl ProxyOptions {
-    /// The Compose file. Options that were left out have their values from the current proxy.
+    /// Renders the proxy's Compose file. Omitted options keep their values from the current proxy.
     fn file(&self, current: Option<&ServiceSpec>, mtu: Option<u32>) -> String {
         let image = current.and_then(|spec| labels::text(spec, "com.docker.stack.image"));
         let placement = current.and_then(|spec| spec.task.as_ref()?.placement.as_ref());

@@ -42,7 +42,8 @@ pub enum Input {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Login {
     None,
-    /// Only for images that are not public. A broken credential helper stops nothing.
+    /// Send credentials only for images that are not public. A broken credential helper does not
+    /// stop the deployment.
     IfNeeded,
     Required,
 }
@@ -208,7 +209,8 @@ impl Sequence {
         Ok(())
     }
 
-    /// The request for these objects, without what the swarm keeps of their files.
+    /// Builds the deployment request for these objects, without the Compose files that the swarm
+    /// keeps.
     pub fn request(&self, stack: &str, files: &Project, objects: Objects) -> DeploymentRequest {
         DeploymentRequest {
             stack: stack.to_owned(),
@@ -222,8 +224,8 @@ impl Sequence {
     }
 }
 
-/// The services that have the image which they ran when the swarm was read. An update may have
-/// replaced it since, as during a long build.
+/// Returns the services whose image is the one that they ran when the swarm was read. An automatic
+/// update may have replaced it since, for example during a long build.
 fn with_same_image(objects: &Objects, running: &BTreeMap<String, ServiceSpec>) -> Vec<String> {
     let specs = objects.services.iter().map(|service| &service.spec);
     let same = specs.filter(|spec| {

@@ -120,7 +120,7 @@ async fn preview(session: &mut Session, services: &[Service]) -> Result<(), Fail
     Ok(())
 }
 
-/// The services to update. Warns of what the change does not reach.
+/// Finds the services to update, and warns of uses that the change does not reach.
 async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, Failure> {
     let services = Service::list(&session.connection, Selection::default()).await;
     let mut services = services.map_err(Failure::call("list services"))?;

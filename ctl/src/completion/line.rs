@@ -3,7 +3,7 @@
 /// A command line up to the cursor.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its words without their quotes. The last one, which may be empty, is being completed.
+    /// The words of the line, unquoted. The last one, which may be empty, is being completed.
     pub words: Vec<String>,
     /// How many bytes of the last word bash keeps: it replaces only what follows a word break such
     /// as `=`.
@@ -66,8 +66,8 @@ impl Line {
         Line { words, kept, quote }
     }
 
-    /// The text that bash must insert so that the shell reads it as `candidate`. Returns `None` if
-    /// the candidate does not continue what was typed.
+    /// Returns the text that bash must insert so that the shell reads it as `candidate`, or `None`
+    /// if the candidate does not continue what was typed.
     pub fn insertion(&self, candidate: &str) -> Option<String> {
         let kept = self.words.last().map_or("", |word| &word[..self.kept]);
         let rest = candidate.strip_prefix(kept)?;

@@ -30,8 +30,8 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// The names that begin with `typed`, or the IDs if no name does. The result is empty after a
-    /// timeout.
+    /// Looks up the names that begin with `typed`, or the IDs if no name does. The result is empty
+    /// after a timeout.
     pub fn find(&self, kind: Kind, typed: &str) -> Found {
         let found = async {
             let connection = self.choice.clone().target().ok()?.open(LOOKUP_MAX).await.ok()?;

@@ -110,7 +110,7 @@ impl Complete {
     }
 }
 
-/// The completions of the last word.
+/// Returns the completions of the last word.
 fn candidates(command: Command, words: Vec<String>, runtime: Handle) -> Vec<CompletionCandidate> {
     let lookup = Lookup { choice: choice(&command, &words), runtime };
     let mut command = with_names(command, None, &lookup);
@@ -126,7 +126,8 @@ fn candidates(command: Command, words: Vec<String>, runtime: Handle) -> Vec<Comp
     found
 }
 
-/// The daemon that the line names, else that of the environment, else the usual one.
+/// Determines which daemon to ask: the one that the line names, else that of the environment, else
+/// the default one.
 fn choice(command: &Command, words: &[String]) -> Choice {
     let unfinished = command.clone().ignore_errors(true).try_get_matches_from(words);
     unfinished.map(|found| Choice::of(&found)).unwrap_or_default()

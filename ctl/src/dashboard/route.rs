@@ -108,7 +108,8 @@ impl Route {
     }
 }
 
-/// The address to which the proxies connect. It is written into a URL, so it has no zone.
+/// Chooses the address to which the proxies connect. It is written into a URL, so it cannot have an
+/// IPv6 zone.
 fn address_for_proxies(listening: SocketAddr, advertised: IpAddr) -> Result<SocketAddr, Failure> {
     let (advertised, port) = (advertised.to_canonical(), listening.port());
     let why = match listening.ip().to_canonical() {

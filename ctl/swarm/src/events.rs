@@ -84,7 +84,8 @@ impl Events {
     }
 }
 
-/// The records of revisions, runs and autoscaling have only the ID of their service.
+/// Adds the service's name to a revision, run or autoscaling event, whose record has only the
+/// service's ID.
 async fn add_service_name(
     session: &Session,
     names: &mut HashMap<String, String>,

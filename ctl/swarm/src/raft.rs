@@ -154,7 +154,8 @@ fn may_fail(status: &GetRaftStatusResponse) -> String {
     }
 }
 
-/// Only the leader knows how far the others are; elsewhere those cells stay empty.
+/// Builds the row of a raft member. Only the leader knows the replication progress of the others,
+/// so on a follower those cells stay empty.
 fn row(member: &RaftPeer, status: &GetRaftStatusResponse) -> Value {
     let own = member.raft_id == status.raft_id;
     let leads = status.raft_id == status.leader_raft_id;

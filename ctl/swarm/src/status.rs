@@ -56,7 +56,8 @@ impl StatusCommand {
     }
 }
 
-/// The command after which `docker` talks to the daemon, if its socket is where it is by default.
+/// Returns the shell command that points `docker` at the daemon, if the daemon's Docker socket is
+/// at its default path.
 fn docker_host(control: &Path) -> Option<String> {
     let socket = path::absolute(control.with_file_name("docker.sock")).ok()?;
     // The file alone proves nothing: a daemon that was killed leaves it behind.

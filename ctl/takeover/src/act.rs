@@ -71,7 +71,7 @@ impl JoinOptions {
         !self.join.is_empty() || self.docker_socket.is_some()
     }
 
-    /// Where a stock manager of this machine answers, as far as the command line tells.
+    /// Returns the socket of this machine's stock manager, as far as the command line reveals it.
     pub(crate) fn stock_manager(&self) -> Option<&Path> {
         let usual = self.docker_socket.as_deref().is_some_and(pairing::is_docker_socket)
             && Path::new(SWARM_SOCKET).exists();

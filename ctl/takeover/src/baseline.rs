@@ -38,7 +38,7 @@ pub struct Container {
     pub node: String,
     pub container: String,
     pub pid: i32,
-    /// When it began to run, by its node's clock.
+    /// When the container started, by its node's clock.
     pub since: String,
 }
 
@@ -107,7 +107,7 @@ impl SwarmState {
         key.strip_prefix("service ").is_some_and(|id| self.automatic.contains(id))
     }
 
-    /// The baseline that later states are compared with.
+    /// Builds the baseline that later states are compared with.
     pub fn baseline(&self) -> Baseline {
         let running = |task: &&Task| {
             let state = task.status.as_ref().map_or(TaskState::New, |status| status.state());
@@ -151,7 +151,8 @@ async fn list<S: Stored>(
     Ok(())
 }
 
-/// The role is what a takeover changes, and Skep's own nodes come and go with it.
+/// Converts a node to JSON without its role, which a takeover changes. Returns `None` for Skep's
+/// own nodes, which a takeover adds and removes.
 fn node_json(node: &Node) -> Option<Value> {
     if is_skep(node) {
         return None;
@@ -167,7 +168,7 @@ fn node_json(node: &Node) -> Option<Value> {
     Some(asked)
 }
 
-/// The cluster as JSON, without the fields that a takeover changes.
+/// Converts the cluster to JSON, without the fields that a takeover changes.
 fn cluster_json(mut cluster: Cluster) -> Value {
     if let Some(annotations) = cluster.spec.as_mut().and_then(|spec| spec.annotations.as_mut()) {
         annotations.labels.remove(TIMING_LABEL);

@@ -51,7 +51,7 @@ pub fn waiting(condition: &WaitCondition, view: &SwarmView) -> String {
     }
 }
 
-/// The warning to show before a step.
+/// Returns the warning to show before a step, if it has one.
 pub fn caution(step: &Step, view: &SwarmView, direction: Direction) -> Option<&'static str> {
     let last = view.managers(Kind::Stock).count() == 1;
     match step {

@@ -15,7 +15,7 @@ pub struct Invitation {
     pub token: Zeroizing<String>,
 }
 
-/// How the swarm of the engine at `socket` is joined.
+/// Asks the engine at `socket` for what is needed to join its swarm.
 pub async fn invitation(socket: &Path) -> Result<Invitation, Failure> {
     let info = ask(socket, Method::GET, "/info").await?;
     let swarm = &info["Swarm"];

@@ -22,7 +22,7 @@ const SKEP_VERSION: &str = "skep-";
 /// The swarm at one moment.
 #[derive(Clone, Debug)]
 pub struct Inventory {
-    /// When it was read, by this machine's clock.
+    /// When the inventory was read, by this machine's clock.
     pub now: SystemTime,
     /// The program whose commands the manager that was asked understands: `docker` or `skep`.
     pub program: &'static str,
@@ -74,23 +74,24 @@ impl Inventory {
         })
     }
 
-    /// The managers that are Docker Engines: a takeover makes them workers.
+    /// Returns the managers that are Docker Engines. A takeover makes them workers.
     pub fn stock_managers(&self) -> impl Iterator<Item = &Node> {
         managers(&self.nodes).filter(|node| !is_skep(node))
     }
 
-    /// The stock managers without a paired Skep manager: their machines stop being managers.
+    /// Returns the stock managers without a paired Skep manager. Their machines stop being
+    /// managers.
     pub fn unpaired_managers(&self) -> impl Iterator<Item = &Node> {
         self.stock_managers().filter(|node| !is_managers_engine(node))
     }
 }
 
-/// The members of the raft group.
+/// Returns the nodes that are members of the raft group.
 pub fn managers(nodes: &[Node]) -> impl Iterator<Item = &Node> {
     nodes.iter().filter(|node| node.manager_status.is_some())
 }
 
-/// The version of the node's engine; empty while it has never said.
+/// Returns the version of the node's engine, or an empty string if it has never reported one.
 pub fn engine_version(node: &Node) -> &str {
     let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
     engine.map_or("", |engine| &engine.engine_version)

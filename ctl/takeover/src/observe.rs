@@ -66,7 +66,7 @@ pub struct Node {
     /// The role in its certificate: the node itself has noticed the change.
     pub certified: NodeRole,
     pub ready: bool,
-    /// Its place in the raft group, if it is a member.
+    /// The node's membership in the raft group, if it has one.
     pub member: Option<Member>,
     /// The other node of its machine, if a skepd is paired with an engine there.
     pub partner: Option<String>,
@@ -103,7 +103,7 @@ pub struct SwarmView {
 }
 
 impl SwarmView {
-    /// The node of this ID.
+    /// Finds the node with this ID.
     pub fn node(&self, id: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == id)
     }
@@ -113,7 +113,7 @@ impl SwarmView {
         self.nodes.iter().filter(move |node| node.kind == kind && node.manages())
     }
 
-    /// The member that leads.
+    /// Returns the raft leader, if there is one.
     pub fn leader(&self) -> Option<&Node> {
         self.nodes.iter().find(|node| node.member.is_some_and(|member| member.leader))
     }
@@ -163,7 +163,8 @@ pub async fn observe(connection: &Connection) -> Result<SwarmView, Failure> {
     Ok(view)
 }
 
-/// Which members have nearly all of the log, as far as this manager can know.
+/// Returns for each raft member whether it has nearly all of the log. A follower knows that only
+/// for itself.
 fn caught_up(raft: &GetRaftStatusResponse) -> BTreeMap<&str, bool> {
     let leads = raft.raft_id == raft.leader_raft_id;
     let follows = |member: &skep_proto::skep::RaftPeer| {

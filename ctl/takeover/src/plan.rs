@@ -29,7 +29,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The name on the command line.
+    /// Returns the value's name on the command line.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
@@ -90,7 +90,7 @@ pub enum WaitCondition {
     OwnPromotion,
     /// This manager has reported its description. Until then its implementation is unknown.
     Report(String),
-    /// So many Skep managers are members and answer.
+    /// `want` Skep managers are raft members and reachable. `have` is the current number.
     Managers { have: usize, want: usize },
     /// This manager is a member, answers and has the log.
     Member(String),
@@ -108,7 +108,7 @@ impl Step {
         !matches!(self, Step::Await(_) | Step::Done)
     }
 
-    /// The part of a takeover that it belongs to.
+    /// Returns the phase of a takeover that this step belongs to.
     pub fn phase(&self) -> Phase {
         match self {
             Step::Join | Step::Await(WaitCondition::OwnPromotion) => Phase::Join,
@@ -126,7 +126,7 @@ impl Step {
     }
 }
 
-/// The next step towards the goal.
+/// Decides the next step towards the goal.
 pub fn next_step(view: &SwarmView, goal: &Goal) -> Step {
     if let Some(node) = view.managers(Kind::Unknown).next() {
         return Step::Await(WaitCondition::Report(node.id.clone()));

@@ -20,7 +20,7 @@ use crate::{
     plan::{Direction, Goal, Phase},
 };
 
-/// Where records are, unless a command names one.
+/// The folder of the takeover records, unless a command names a file.
 pub const FOLDER: &str = "/var/lib/skep-takeover";
 /// The version of the file's format.
 const FORMAT: u32 = 1;
@@ -93,8 +93,8 @@ pub struct RunLock {
 }
 
 impl RecordFile {
-    /// The file that the operator names, or that of this cluster; when the cluster is not known,
-    /// the only one there is.
+    /// Locates the record: the file that the operator names, or else that of this cluster. If the
+    /// cluster is not known, takes the only record there is.
     pub fn locate(named: Option<&Path>, cluster: &str) -> Result<Option<RecordFile>, Failure> {
         if let Some(path) = named {
             return Ok(Some(RecordFile { path: path.to_owned() }));
@@ -124,7 +124,7 @@ impl RecordFile {
         &self.path
     }
 
-    /// The record, if there is one.
+    /// Reads the record. Returns `None` if the file does not exist.
     pub fn read(&self) -> Result<Option<Record>, Failure> {
         let text = match fs::read(&self.path) {
             Ok(text) => text,

@@ -36,7 +36,7 @@ pub struct Set {
     record: Option<PathBuf>,
 }
 
-/// The record, which may be read while the daemon does not answer.
+/// Reads the takeover's record. This works even while the daemon does not answer.
 pub async fn record(named: Option<&Path>, session: &Session) -> Result<Record, Failure> {
     let file = file(named, session).await?;
     file.read()?.ok_or_else(none)

@@ -73,7 +73,8 @@ fn of_network(network: &Network, inventory: &Inventory) -> Option<Obstacle> {
     })
 }
 
-/// The first volume or bind mount that a suspended job writes to; `None` for any other service.
+/// Returns the first volume or bind mount that a suspended job writes to, or `None` for any other
+/// service.
 pub fn written_while_suspended(service: &Service) -> Option<&Mount> {
     let spec = service.spec.as_ref().filter(|spec| is_scheduled(service) && is_suspended(spec))?;
     mounts(spec.task.as_deref()).iter().find(|mount| {
@@ -224,7 +225,8 @@ mod tests {
         }
     }
 
-    /// The obstacles in a swarm of the nodes `a` and `b`, with `data` pinned on some of them.
+    /// Describes the obstacles in a swarm of the nodes `a` and `b`, with `data` pinned on some of
+    /// them.
     fn found(service: Service, tasks: &[Task], pinned_on: &[&str]) -> String {
         let mut inventory = Sample::default().worker("a").worker("b").inventory();
         inventory.services.push(service);

@@ -27,7 +27,7 @@ const OWN_LABELS: &str = "skep.";
 
 /// The nodes and volume pins of the machines in a backup.
 pub struct OldMachines {
-    /// Those of daemons and those of engines.
+    /// The nodes of the old machines, both daemons and engines.
     nodes: Vec<Node>,
     pins: Vec<VolumePin>,
     has_repository: bool,
@@ -59,7 +59,7 @@ impl OldMachines {
         session.output.line(format!("Removed {} of the backup.", counted(machines, "node")))
     }
 
-    /// The instructions for the other machines and for the volumes.
+    /// Builds the instructions for joining the other machines and restoring the volumes.
     pub async fn next_steps(&self, connection: &Connection) -> Result<Vec<String>, Failure> {
         let status = connection.status().await?;
         let keys = connection.daemon().get_keys(connection.request(GetKeysRequest {})).await;

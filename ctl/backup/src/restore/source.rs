@@ -44,7 +44,7 @@ pub struct Loaded {
     pub access: Option<ResticAccess>,
     /// The catalog of the repository that the backup was read from, and the backup's entry in it.
     pub listed: Option<(Catalog, Backup)>,
-    /// Its name in messages.
+    /// The backup's name in messages.
     name: String,
 }
 

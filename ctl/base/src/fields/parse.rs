@@ -74,7 +74,7 @@ impl Dialect for FormatDialect {
     }
 }
 
-/// The pieces of a whole template.
+/// Parses a whole template into its pieces.
 pub fn pieces(template: &str) -> Result<Vec<Piece>, FieldsError> {
     let nodes =
         skep_template::parse(template, &FormatDialect).map_err(|error| match error.kind {
@@ -84,7 +84,7 @@ pub fn pieces(template: &str) -> Result<Vec<Piece>, FieldsError> {
     convert(nodes).map_err(|at| invalid_action(template, at))
 }
 
-/// The error for the action at this byte offset.
+/// Builds the error for the invalid template action at this byte offset.
 fn invalid_action(template: &str, at: usize) -> FieldsError {
     let action = template.get(at + "{{".len()..).and_then(|rest| rest.split_once("}}"));
     action.map_or(FieldsError::Unclosed, |(action, _)| FieldsError::NoField(action.trim().into()))

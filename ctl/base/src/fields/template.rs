@@ -51,7 +51,8 @@ impl Template {
         columns
     }
 
-    /// The heading of a column: its text, with the heading of a field in place of each action.
+    /// Builds a column's heading from the template, replacing each action with the heading of its
+    /// field.
     pub(crate) fn heading(&self, of_field: impl Fn(&str) -> String) -> String {
         let of_action = |expression| first_path(expression).map(|path| of_field(&path.join(".")));
         self.0

@@ -22,8 +22,8 @@ const SOMETIMES: &[&str] = &[
     "UpdatedAt",
 ];
 
-/// The value at `path`. Upper and lower case are alike; a part that is absent inside the object
-/// gives null, since what is empty is left out, but the first part must be known.
+/// Looks up the value at `path`, ignoring case. The first segment must be a known field. A later
+/// segment that is absent gives null, because empty fields are omitted.
 pub fn look_up<'v>(object: &'v Value, path: &[String]) -> Result<&'v Value, FieldsError> {
     let mut value = object;
     for (depth, name) in path.iter().enumerate() {

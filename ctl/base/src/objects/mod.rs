@@ -10,8 +10,7 @@ use tonic::Status;
 
 use crate::connect::Connection;
 
-/// Which objects of a kind a listing asks for. Values of one field are alternatives; fields narrow
-/// each other down.
+/// The filters of a listing. An object must match every field, and any one of a field's values.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// Whole names; of nodes, host names.
@@ -31,11 +30,11 @@ pub trait Stored: Sized {
     const NOUN: &'static str;
 
     fn id(&self) -> &str;
-    /// The object's name. A node's name is its host name.
+    /// Returns the object's name. A node's name is its host name.
     fn name(&self) -> &str;
-    /// The object of this id.
+    /// Fetches the object with this ID.
     async fn get(connection: &Connection, id: &str) -> Result<Option<Self>, Status>;
-    /// The objects that `selection` names.
+    /// Lists the objects that match `selection`.
     async fn list(connection: &Connection, selection: Selection) -> Result<Vec<Self>, Status>;
     /// Removes the object; `force` means something for nodes alone.
     async fn remove(connection: &Connection, id: &str, force: bool) -> Result<(), Status>;

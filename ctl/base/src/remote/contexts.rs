@@ -19,7 +19,7 @@ pub const LOCAL: &str = "local";
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Contexts {
-    /// Empty for the local one.
+    /// The name of the selected context. Empty for the local one.
     pub current: String,
     pub contexts: BTreeMap<String, Context>,
 }
@@ -32,7 +32,7 @@ pub struct Context {
     /// The addresses of the managers that the swarm reported last.
     pub managers: Vec<String>,
     pub user: String,
-    /// Empty after a logout, and for an address with `ssh://`.
+    /// The user's token. Empty after a logout, and for an `ssh://` address.
     pub token: String,
     /// The digest of the CA, which the next login must find again.
     pub ca: String,

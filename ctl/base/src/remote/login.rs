@@ -32,7 +32,7 @@ use crate::{
     target::{TARGET_VARIABLES, token_variable},
 };
 
-/// How long a person may take at the provider's page.
+/// How long the user may take to sign in at the identity provider.
 pub(super) const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Sign in to a remote swarm, and make it the current context
@@ -245,7 +245,7 @@ async fn confirmed_ca(managers: &Managers, limit: Duration) -> Result<CaDigest, 
     }
 }
 
-/// The query with which the browser returns from the provider.
+/// Waits for the identity provider to redirect the browser back, and returns the query string.
 async fn returned(listener: TcpListener, attempt: Arc<Attempt>) -> Option<String> {
     let (sender, mut queries) = mpsc::channel(1);
     let stop = CancellationToken::new();

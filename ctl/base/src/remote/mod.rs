@@ -30,7 +30,7 @@ pub(crate) const JOIN_TOKEN_PREFIX: &str = "SWMTKN-";
 /// The beginning of a JSON object in base64.
 const ID_TOKEN_PREFIX: &str = "eyJ";
 
-/// How a user proves who they are, and by which CA they know the managers.
+/// How a user authenticates, and which CA verifies the managers.
 #[derive(Clone)]
 pub enum Credential {
     Token(UserToken),
@@ -134,7 +134,8 @@ impl Remote {
     }
 }
 
-/// The token for the text of the variable, on a connection that needs no CA.
+/// Parses the value of the token variable, or exchanges it if it is an ID token. For connections
+/// that need no CA.
 pub(crate) async fn token_for_socket(
     connection: &Connection,
     text: &str,
@@ -174,7 +175,7 @@ pub async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Fa
     Ok(reply.map_err(Failure::call("sign in"))?.into_inner())
 }
 
-/// The user, unless it is an administrator.
+/// Returns the caller's identity, or `None` if the caller is an administrator.
 pub async fn restricted_user(
     connection: &Connection,
 ) -> Result<Option<GetIdentityResponse>, Failure> {

@@ -73,9 +73,9 @@ pub trait Shown: Stored {
     /// The columns of a listing.
     const COLUMNS: &'static [Column];
 
-    /// The object's row in a listing: a value for each column, and "ID".
+    /// Builds the object's row in a listing: a value for each column, and "ID".
     fn row(&self) -> Value;
-    /// The whole object in the format of Docker's API.
+    /// Converts the whole object to the format of Docker's API.
     fn inspected(&self) -> Value;
 }
 

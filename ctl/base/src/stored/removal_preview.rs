@@ -50,7 +50,7 @@ fn first_user(services: &[Service], volumes: &[Volume], id: &str) -> Option<Stri
     Some(format!("volume {}", cluster_volumes::name(volumes.iter().find(has_secret)?)))
 }
 
-/// The first service whose route has its users in this secret.
+/// Names the first service whose route takes its user passwords from this secret.
 fn route_of(services: &[Service], secret_name: &str) -> Option<String> {
     let has_it =
         |service: &&Service| service.spec.as_ref().and_then(password_secret) == Some(secret_name);

@@ -127,14 +127,14 @@ impl Shown for Network {
     }
 }
 
-/// The name of the allocated driver, else of the requested one, else of the default.
+/// Returns the name of the allocated driver, else of the requested one, else `overlay`.
 pub fn network_driver(network: &Network) -> &str {
     let asked = network.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
     let driver = network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name);
     if driver.is_empty() { "overlay" } else { driver }
 }
 
-/// The labels in the spec of a network.
+/// Returns the labels in the spec of a network.
 pub fn network_labels(network: &Network) -> BTreeMap<String, String> {
     let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.map(|annotations| annotations.labels.clone()).unwrap_or_default()

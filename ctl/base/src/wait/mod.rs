@@ -17,7 +17,7 @@ pub use self::transient::is_transient;
 use self::transient::is_transient_in_poll;
 use crate::{console::interrupted, errors::Failure};
 
-/// How long the daemon or the leader may be away. That is enough for a reboot.
+/// How long the daemon or the leader may be unavailable during a wait. Enough for a reboot.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(180);
 /// An outage is mentioned when it has lasted for this time, and for this many attempts.
 const OUTAGE_NOTE_DELAY: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ pub enum Progress<T> {
     Streaming,
 }
 
-/// Why a wait has ended before its operation.
+/// Why a wait ended before its operation finished.
 #[derive(Debug)]
 pub enum Stop {
     /// This timeout has expired.
@@ -57,14 +57,15 @@ pub enum Stop {
 pub struct Messages {
     /// The message for a timeout, such as "the rotation did not finish".
     pub timed_out: String,
-    /// How to look at the operation after a timeout.
+    /// Tells the user how to check on the operation after a timeout.
     pub hint: String,
     /// The whole message for Ctrl-C.
     pub interrupted: String,
 }
 
 impl Stop {
-    /// The error of the command. Its exit code is 3, unless the poll has failed.
+    /// Converts the reason to the command's error. Its exit code is 3, unless the poll itself
+    /// failed.
     pub fn into_failure(self, messages: Messages) -> Failure {
         let Messages { timed_out, hint, interrupted } = messages;
         match self {
@@ -108,7 +109,8 @@ impl Wait {
         self.poll(poll).await.map_err(|stop| stop.into_failure(messages))
     }
 
-    /// Like [`until`](Self::until), for messages that depend on what the polls have seen.
+    /// Polls like [`until`](Self::until), but returns the reason for stopping, so that the caller
+    /// can base its messages on what the polls have seen.
     pub async fn poll<T>(
         &mut self,
         poll: impl AsyncFnMut() -> Result<Progress<T>, Failure>,

@@ -16,9 +16,9 @@ pub fn is_transient(code: Code) -> bool {
     )
 }
 
-/// Like [`is_transient`], for a call that follows an accepted request. The further codes would
-/// refuse a request for good, but here they describe the daemon: it is locked after its restart, it
-/// has dropped a slow watch, or it does not know the method yet.
+/// Returns whether to retry a poll that follows an accepted request. Accepts more codes than
+/// [`is_transient`]. They would be permanent errors for a request, but here they describe the
+/// daemon: it is locked after a restart, has dropped a slow watch, or does not know the method yet.
 pub(super) fn is_transient_in_poll(code: Code) -> bool {
     is_transient(code)
         || matches!(

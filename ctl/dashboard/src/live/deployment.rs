@@ -10,7 +10,7 @@ struct Row<'d> {
     stack: &'d str,
     number: u64,
     state: String,
-    /// Empty for root.
+    /// The user who deployed. Empty for root.
     author: &'d str,
     submitted: i64,
     converged: u32,
@@ -28,7 +28,7 @@ struct Pending<'d> {
     trouble: &'d str,
 }
 
-/// The row of a deployment.
+/// Builds the row of a deployment.
 pub fn row(deployment: &Deployment) -> impl Serialize {
     let is_running = deployment.state() == DeploymentState::Started;
     let pending = deployment.progress.iter().filter(|service| is_running && !service.has_converged);

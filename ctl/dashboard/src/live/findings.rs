@@ -132,7 +132,8 @@ async fn has_repository(channel: Channel, answer: &DiagnoseResponse) -> bool {
     matches!(reply, Ok(Ok(_)))
 }
 
-/// These facts are also in findings that report nothing wrong, which pages do not get.
+/// Publishes whether a backup repository exists, and which volumes lack backups. Pages cannot
+/// derive that from the findings, because they do not get those that report nothing wrong.
 fn set_protection(live: &Live, has_repository: bool, findings: &[DiagnosisFinding]) {
     let missing = findings.iter().filter(|finding| finding.id == Id::BackupMissing.as_str());
     let objects = missing.flat_map(|finding| &finding.objects);

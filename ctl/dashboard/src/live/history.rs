@@ -43,7 +43,7 @@ impl History {
         History { run, last: 0, batches: VecDeque::new(), bytes: 0 }
     }
 
-    /// The position after the last batch.
+    /// Returns the position after the last batch.
     pub fn position(&self) -> Position {
         Position { run: self.run, batch: self.last }
     }
@@ -61,7 +61,7 @@ impl History {
         }
     }
 
-    /// The batches after a position. `None` if they are no longer all there.
+    /// Returns the batches after `position`, or `None` if some of them are no longer kept.
     pub fn after(&self, position: Position) -> Option<Vec<Bytes>> {
         let missed = usize::try_from(self.last.checked_sub(position.batch)?).ok()?;
         let first = self.batches.len().checked_sub(missed)?;

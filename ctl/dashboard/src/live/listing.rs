@@ -10,7 +10,7 @@ use super::{
     tables::{Kind, Phase},
 };
 
-/// How often it is checked whether a browser has connected.
+/// Interval between checks for a connected browser while there is none.
 pub const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A list may read all tasks. The next one comes after this many times its duration.

@@ -18,7 +18,7 @@ use super::{
 pub struct PairedNodes(HashMap<String, Node>);
 
 impl PairedNodes {
-    /// The ID of the row for the stored node with this ID.
+    /// Returns the ID of the machine row that shows the stored node with this ID.
     pub fn row_id(&self, id: &str) -> String {
         self.0.get(id).map_or(id, |node| machine_id(node, self.partner(node))).to_owned()
     }

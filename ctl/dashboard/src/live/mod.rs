@@ -127,9 +127,9 @@ impl Live {
         }
     }
 
-    /// The server-sent events for one browser: the changes since `last`, or all rows if that is too
-    /// old, and then each change. A slow browser does not delay others, and gets all rows again if
-    /// it falls behind.
+    /// Streams the server-sent events for one browser: the changes since `last`, or all rows if
+    /// that is too old, and then each change. A slow browser does not delay others, and gets all
+    /// rows again if it falls behind.
     pub fn stream(&self, last: Option<&str>) -> impl Stream<Item = Bytes> + Send + use<> {
         let browser = Browser {
             live: self.clone(),
@@ -172,7 +172,7 @@ impl Browser {
         }
     }
 
-    /// The messages that the browser has not received yet.
+    /// Returns the events that the browser has not received yet, and advances its position.
     fn frames(&mut self) -> Vec<Bytes> {
         let state = self.live.lock();
         let position = state.history.position();
@@ -219,7 +219,7 @@ mod tests {
         String::from_utf8(stream.next().await.unwrap().to_vec()).unwrap()
     }
 
-    /// The position that a browser would send back.
+    /// Extracts the event ID, which a reconnecting browser would send back.
     fn id(frame: &str) -> &str {
         frame.lines().find_map(|line| line.strip_prefix("id: ")).unwrap()
     }

@@ -89,7 +89,7 @@ pub async fn ask_leader(live: Live, backend: Backend) {
     }
 }
 
-/// The message to show for a failed call.
+/// Returns the message to show for a failed call.
 fn reason(status: &Status) -> &str {
     // Only transport errors have a source. A daemon's answer has none.
     if std::error::Error::source(status).is_some() {

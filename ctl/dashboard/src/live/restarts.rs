@@ -19,7 +19,8 @@ fn slot_key(task: &TaskSummary) -> SlotKey {
 /// The restarts so far.
 #[derive(Default)]
 pub struct Restarts {
-    /// Where a task has ended by itself, with the version of its spec: an update is no restart.
+    /// The slots whose task ended by itself, with the task's spec version, so that an update is not
+    /// counted as a restart.
     ended: HashMap<SlotKey, u64>,
     count: u64,
 }
@@ -43,7 +44,7 @@ impl Restarts {
         }
     }
 
-    /// The number of restarts.
+    /// Returns the number of restarts counted so far.
     pub fn count(&self) -> u64 {
         self.count
     }

@@ -27,7 +27,7 @@ const LABELS_MAX: usize = 50;
 /// Label that names the stack of an object; Docker's clients have the same.
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 
-/// The beginning of a text.
+/// Truncates a long text, and marks the cut with an ellipsis.
 fn brief(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(TEXT_CHARS_MAX) {
         None => text.into(),
@@ -40,7 +40,7 @@ pub fn ms(time: Option<&Timestamp>) -> i64 {
     time.and_then(|time| SystemTime::try_from(*time).ok()).map_or(0, unix_ms)
 }
 
-/// The version of an object.
+/// Returns the version index of an object, or 0 if it has none.
 pub fn version(meta: Option<&Meta>) -> u64 {
     meta.and_then(|meta| meta.version).unwrap_or_default().index
 }
@@ -76,7 +76,7 @@ fn head<'o>(annotations: Option<&'o Annotations>, meta: Option<&Meta>) -> Head<'
     }
 }
 
-/// The row of a node. The expiry of its certificate also shows when that was last renewed.
+/// Builds the row of a node. The expiry of its certificate also shows when that was last renewed.
 pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
     #[derive(Serialize)]
     struct Row<'n> {
@@ -125,8 +125,8 @@ pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
     }
 }
 
-/// The leader's view of a member of the raft group, which the store does not have. Returns `None`
-/// for other nodes.
+/// Builds the row with the leader's view of a raft member, which the store does not have. Returns
+/// `None` for other nodes.
 pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
     #[derive(Serialize)]
     struct Row<'n> {
@@ -144,7 +144,7 @@ pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
     })
 }
 
-/// The expiry time of the first certificate in a PEM text, or 0 if there is none.
+/// Returns the expiry time of the first certificate in a PEM text, or 0 if there is none.
 fn until(pem: &[u8]) -> i64 {
     let parsed = skep_ca::certificate::Certificate::from_pem(pem).unwrap_or_default();
     parsed.first().map_or(0, |certificate| unix_ms(certificate.not_after))
@@ -248,7 +248,8 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
     }
 }
 
-/// The phase of a service's update, as the pages show it; empty if none is under way.
+/// Returns the phase of a service's update as pages show it, or an empty string if none is under
+/// way.
 fn update_phase(service: &Service) -> &'static str {
     match UpdatePhase::of(service) {
         UpdatePhase::None | UpdatePhase::Completed | UpdatePhase::RolledBack => "",
@@ -292,7 +293,7 @@ pub fn phase(task: &TaskSummary) -> Phase {
     }
 }
 
-/// The timeline entry of a failed task. Returns `None` if the task has not failed.
+/// Builds the timeline entry of a failed task. Returns `None` if the task has not failed.
 pub fn failure(task: &TaskSummary) -> Option<(String, impl Serialize + '_)> {
     #[derive(Serialize)]
     struct Row<'t> {
@@ -356,7 +357,7 @@ pub fn config(config: &Config) -> impl Serialize + '_ {
     head(annotations, config.meta.as_ref())
 }
 
-/// The settings of the swarm, without tokens and keys.
+/// Builds the row with the swarm's settings, without tokens and keys.
 pub fn cluster(cluster: &Cluster) -> impl Serialize + use<> {
     #[derive(Serialize)]
     struct Row {

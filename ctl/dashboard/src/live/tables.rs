@@ -30,7 +30,7 @@ pub enum Kind {
     Shortage,
     /// The findings of `skep doctor`, in one row.
     Finding,
-    /// How each service is doing, in one row.
+    /// The health of all services, in one row.
     Health,
     /// The scheduled backups of each manager, in one row.
     Backup,
@@ -131,7 +131,7 @@ impl Tables {
         self.rows.contains_key(&(kind, id.to_owned()))
     }
 
-    /// How many tasks are waiting, starting and running.
+    /// Counts the tasks that are waiting, starting and running, in that order.
     pub fn phases(&self) -> [u64; 3] {
         let mut counts = [0; 3];
         for row in self.rows.range((Kind::Task, String::new())..).map(|(_, row)| row) {
@@ -150,7 +150,7 @@ impl Tables {
         !self.changed.is_empty()
     }
 
-    /// The rows that have changed since the last call; `null` for those that are gone.
+    /// Serializes the rows that have changed since the last call. Removed rows are `null`.
     pub fn take_changes(&mut self) -> String {
         let changed = std::mem::take(&mut self.changed);
         let row = |key: &Key| self.rows.get(key).map_or("null", |row| &row.json);

@@ -71,7 +71,7 @@ impl Screen {
         self.scrolled.0.len() > rows
     }
 
-    /// The screen, and the rows that have left it since the last call.
+    /// Returns the visible screen, and the rows that have scrolled off it since the last call.
     pub fn take(&mut self) -> Value {
         let cursor = self.terminal.cursor();
         let rows = self.terminal.screen().visible_rows().enumerate().map(|(number, row)| {
@@ -112,7 +112,8 @@ fn spans(row: &Row, cursor: Option<usize>) -> Value {
     }))
 }
 
-/// The 256 colours are 16 of the theme, a cube of 6 levels, and 24 greys.
+/// Converts a terminal colour to CSS. The 256 indexed colours are 16 from the theme, an RGB cube
+/// with 6 levels, and 24 greys.
 fn css(colour: Color) -> String {
     let level = |step: u8| if step == 0 { 0 } else { 55 + 40 * step };
     let [red, green, blue] = match colour {

@@ -14,7 +14,8 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 #[serde(rename_all = "PascalCase", default)]
 pub struct Engine {
     pub swarm: Swarm,
-    /// How it sets up its firewall; engines before 28.2 do not say, and know iptables only.
+    /// The engine's firewall backend. Engines before 28.2 do not report it, and support only
+    /// iptables.
     pub firewall_backend: Option<FirewallBackend>,
 }
 

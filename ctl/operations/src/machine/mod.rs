@@ -53,12 +53,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The socket of its Docker Engine.
+    /// Returns the socket of the machine's Docker Engine.
     pub fn docker_socket(&self) -> &Path {
         &self.docker_socket
     }
 
-    /// The state folder of skepd.
+    /// Returns the state folder of skepd.
     pub fn state_dir(&self) -> &Path {
         &self.state_dir
     }
@@ -237,7 +237,8 @@ fn listening() -> io::Result<BTreeSet<u16>> {
     Ok(ports)
 }
 
-/// The port of a line such as `0: 0100007F:1F90 00000000:0000 0A …`, if it listens.
+/// Parses a line of the kernel's socket table, such as `0: 0100007F:1F90 00000000:0000 0A …`.
+/// Returns the local port if the socket is listening.
 fn listening_port(line: &str) -> Option<u16> {
     let mut fields = line.split_whitespace().skip(1);
     let (_, port) = fields.next()?.rsplit_once(':')?;

@@ -22,7 +22,7 @@ pub fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
     connection.request_within(message, connection.timeout().max(RESTIC_TIMEOUT_MIN))
 }
 
-/// Like [`Failure::call`], and says what to do if the managers lack the service.
+/// Converts an error like [`Failure::call`], and adds advice if the leader lacks the service.
 pub fn failed(doing: impl Into<String>) -> impl FnOnce(Status) -> Failure {
     let failure = Failure::call(doing.into());
     move |status| match status.code() {
@@ -38,7 +38,7 @@ pub fn is_absent(failure: &Failure) -> bool {
     matches!(failure.code(), Some(Code::NotFound | Code::Unimplemented))
 }
 
-/// The settings and the last results. The repository itself is not contacted.
+/// Fetches the repository's settings and last results. The repository itself is not contacted.
 pub async fn summary(connection: &Connection) -> Result<RepositorySummary, Failure> {
     read_summary(connection, false).await
 }
@@ -57,7 +57,7 @@ async fn read_summary(
     Ok(reply.map_err(failed("read the settings of the repository"))?.into_inner())
 }
 
-/// The backups of a volume, the newest first. An empty name means all backups.
+/// Lists the backups of a volume, newest first. An empty name selects all backups.
 pub async fn backups(
     connection: &Connection,
     volume: &str,

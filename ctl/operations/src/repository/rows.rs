@@ -63,7 +63,7 @@ pub fn row(backup: &Backup) -> Value {
     })
 }
 
-/// The name of a volume. Most have only the first slot, so that one is not shown.
+/// Formats a volume's name with its slot. Slot 1 is omitted, because most volumes have no other.
 pub fn name_with_slot(volume: &str, slot: u64) -> String {
     if slot > 1 { format!("{volume} (slot {slot})") } else { volume.to_owned() }
 }
@@ -73,7 +73,7 @@ pub fn age(seconds: i64) -> String {
     ago(&Timestamp { seconds, nanos: 0 }).to_lowercase()
 }
 
-/// Why a backup may not be the one that the user wants.
+/// Returns a warning if a backup may not be the one that the user wants.
 pub(super) fn warning(backup: &Backup) -> Option<String> {
     if backup.is_foreign {
         return Some("foreign: a copy of this swarm has made it".to_owned());

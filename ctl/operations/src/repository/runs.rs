@@ -25,7 +25,7 @@ use crate::wait::WaitOptions;
 /// The interval between two lines of a run that differ only in their numbers.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The runs that the leader remembers, the oldest first.
+/// Lists the runs that the leader remembers, oldest first.
 pub async fn list(connection: &Connection) -> Result<Vec<BackupRun>, Failure> {
     let request = connection.request(ListBackupRunsRequest {});
     let reply = connection.repository().list_backup_runs(request).await;
@@ -229,7 +229,7 @@ pub fn warn_of_backup(name: &str, backup: &Backup) {
     }
 }
 
-/// The end of a sentence that says which running tasks a run has stopped, or would stop.
+/// Formats a message suffix about the downtime that a run has caused, or would cause.
 fn downtime(run: &BackupRun) -> String {
     let services = run.stopped_service_names.join(", ");
     match run.downtime_millis {

@@ -43,7 +43,8 @@ impl<Row> History<Row> {
         self.0.entry(task.service_id).or_default().push((position, row));
     }
 
-    /// The rows in their order. `mark` gets each one that stands below a newer task of its slot.
+    /// Returns the rows in display order. Calls `mark` for each row that follows a newer task of
+    /// the same slot.
     pub(crate) fn sorted(self, names: &Names, mut mark: impl FnMut(&mut Row)) -> Vec<Row> {
         let mut services = Vec::from_iter(self.0);
         services.sort_by_cached_key(|(id, _)| {

@@ -14,7 +14,7 @@ use skep_proto::swarmkit::{Node, Service, Task};
 pub struct Names(BTreeMap<String, String>);
 
 impl Names {
-    /// The names of all services and nodes.
+    /// Fetches the names of all services and nodes.
     pub async fn all(connection: &Connection) -> Result<Names, Failure> {
         let services = Service::list(connection, Selection::default()).await;
         let services = services.map_err(Failure::call("list services"))?;
@@ -25,7 +25,7 @@ impl Names {
         Ok(Names(services.chain(nodes).filter(|(_, name)| !name.is_empty()).collect()))
     }
 
-    /// The name of the object with this id, or the id.
+    /// Returns the name of the object with this ID, or the ID itself if the name is unknown.
     pub fn of<'n>(&'n self, id: &'n str) -> &'n str {
         self.0.get(id).map_or(id, String::as_str)
     }

@@ -17,12 +17,12 @@ use tonic::{Code, Status};
 /// Managers take no more values of one filter in a request.
 pub const FILTER_VALUES_MAX: usize = 1000;
 
-/// The tasks that `filters` name.
+/// Lists the tasks that match `filters`.
 pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Failure> {
     list_raw(connection, filters).await.map_err(Failure::call("list tasks"))
 }
 
-/// Like [`list`], but in pages, and with at least the fields that a table shows. Stock
+/// Lists tasks like [`list`], but in pages, and with at least the fields that a table shows. Stock
 /// managers, and those without a leader, return one page.
 pub async fn brief_pages(
     connection: &Connection,
@@ -44,7 +44,8 @@ pub async fn brief_pages(
     }
 }
 
-/// Like [`list`], but returns the status, for callers that continue when the call fails.
+/// Lists tasks like [`list`], but returns the gRPC status, for callers that continue after an
+/// error.
 pub async fn list_raw(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Status> {
     let mut tasks = Vec::new();
     let mut left = filters.service_ids.clone();
@@ -59,7 +60,7 @@ pub async fn list_raw(connection: &Connection, filters: Filters) -> Result<Vec<T
     }
 }
 
-/// The one task whose id is `given` or begins with it, if there is one.
+/// Finds the one task whose ID is `given` or begins with it.
 pub async fn resolve(connection: &Connection, given: &str) -> Result<Option<Task>, Failure> {
     let filters = Filters { id_prefixes: vec![given.to_owned()], ..Filters::default() };
     let request = connection.request(ListTasksRequest { filters: Some(filters) });

@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    /// The minute in which a wait ends while nothing changes, and why.
+    /// Simulates a wait in which nothing changes. Returns the minute in which it ends, and why.
     fn end(spec: ServiceSpec, running: u64, failures: usize) -> Option<String> {
         let service = Service { spec: Some(spec), ..Service::default() };
         let slot = SlotProgress { label: "1/1".into(), state: None, trouble: "error".into() };

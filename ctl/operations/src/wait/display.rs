@@ -15,7 +15,7 @@ const SLOTS_MAX: usize = 20;
 const LINE_CHARS_MAX: usize = 78;
 /// The shortest time between two lines of progress where lines stay.
 const LINE_GAP: Duration = Duration::from_secs(1);
-/// How many troubles are remembered, so that each is told once.
+/// Maximum number of task errors that are remembered, so that each is printed only once.
 const TROUBLES_MAX: usize = 1000;
 
 /// Shows progress on the standard error.
@@ -111,7 +111,7 @@ impl Display {
     }
 }
 
-/// The lines to draw on a terminal.
+/// Builds the lines to draw on a terminal.
 fn screen(progress: &Progress, verify: Option<String>) -> Vec<String> {
     let mut lines = vec![progress.headline.clone()];
     if progress.slots.len() <= SLOTS_MAX {
@@ -131,7 +131,7 @@ fn line(place: &SlotProgress, width: usize) -> String {
     }
 }
 
-/// The way of a task to RUNNING, as a bar.
+/// Draws a task's progress towards `RUNNING` as a bar.
 fn bar(state: Option<TaskState>) -> String {
     const STEPS: [TaskState; 8] = [
         TaskState::New,

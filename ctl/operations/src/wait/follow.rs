@@ -38,7 +38,7 @@ struct ServiceState {
     service: Option<Service>,
     /// The service's tasks by ID.
     tasks: HashMap<String, Task>,
-    /// How many tasks the managers want, where that follows from the nodes.
+    /// The desired number of tasks, for services where it depends on the nodes.
     desired: u64,
 }
 
@@ -70,12 +70,12 @@ impl ServiceWatcher {
         }
     }
 
-    /// The service as it was last seen.
+    /// Returns the service as it was last seen.
     pub fn service(&self) -> Option<&Service> {
         self.state.as_ref()?.service.as_ref()
     }
 
-    /// How far the service has converged; not known at first.
+    /// Assesses how far the service has converged. Returns `None` until the service has been read.
     pub fn progress(&self, operation: Operation) -> Option<Progress> {
         let state = self.state.as_ref()?;
         let observed = Observed {

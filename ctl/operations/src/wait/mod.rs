@@ -39,7 +39,7 @@ use tokio::time::Instant;
 pub use self::lost_data::LostData;
 use self::{deadline::Deadline, follow::ServiceWatcher};
 
-/// How often the display is brought up to date when nothing happens: it counts seconds.
+/// Interval at which the display is refreshed without a change, because it counts seconds.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The options of waiting.
@@ -57,7 +57,7 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
-    /// For a command that has no `--detach`.
+    /// Creates the options for a command that has no `--detach`.
     pub fn attached(wait: Option<Duration>, quiet: bool) -> WaitOptions {
         WaitOptions { detach: None, quiet, wait }
     }
@@ -82,7 +82,7 @@ impl WaitOptions {
         self.quiet
     }
 
-    /// The timeout, if there is one.
+    /// Returns the timeout, if there is one.
     pub fn limit(&self) -> Option<Duration> {
         self.wait
     }

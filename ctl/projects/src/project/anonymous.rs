@@ -47,7 +47,7 @@ pub async fn check(connection: &Connection, request: &DeploymentRequest) -> Resu
     if refusals.is_empty() { Ok(()) } else { Err(Failure::Several(refusals)) }
 }
 
-/// The anonymous volumes that have files, by the name of the service. A stock leader knows none.
+/// Finds the anonymous volumes that contain files, by service name. A stock leader reports none.
 async fn with_files(connection: &Connection, stack: &str) -> BTreeMap<String, BTreeSet<String>> {
     let filters = Filters {
         labels: of_stack(stack).labels.into_iter().collect(),

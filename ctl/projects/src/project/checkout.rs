@@ -14,7 +14,7 @@ use skep_ctl_base::{connect::Connection, remote::identity};
 use tokio::process::Command;
 
 const SUBMODULE_MODE: &[u8] = b"160000";
-/// How `git ls-files -t` marks a file that is left out of the working tree.
+/// The tag with which `git ls-files -t` marks a file that is left out of the working tree.
 const SKIPPED_TAG: &[u8] = b"S ";
 
 /// Returns what stays the same when a folder is renamed; empty if the file system cannot tell.
@@ -70,7 +70,7 @@ async fn tracked(folder: &Path) -> Option<BTreeSet<PathBuf>> {
     paths.iter().any(|path| path.starts_with(folder)).then_some(paths)
 }
 
-/// The output of `git ls-files` for the whole repository; `None` if Git does not answer.
+/// Runs `git ls-files` for the whole repository, and returns its output, or `None` if Git fails.
 async fn list_files(folder: &Path, option: &str) -> Option<Vec<u8>> {
     let mut git = Command::new("git");
     // The option would run a program of the repository's configuration.

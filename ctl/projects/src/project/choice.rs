@@ -55,7 +55,7 @@ impl ServiceChoice {
     }
 }
 
-/// The name of a service in the file of its stack.
+/// Returns a service's key in the Compose file, by stripping the stack's prefix from its name.
 pub fn key<'n>(stack: &str, name: &'n str) -> &'n str {
     name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
 }

@@ -250,7 +250,7 @@ fn check_unused(project: &GetProjectResponse, generated: &[String]) -> Result<()
     ))))
 }
 
-/// The file from which the last deployment took a variable.
+/// Returns the file from which the last deployment took a variable.
 fn overriding_file<'p>(project: &'p GetProjectResponse, name: &str) -> Option<&'p str> {
     file_of(project, name).filter(|file| !file.is_empty())
 }

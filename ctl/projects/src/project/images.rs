@@ -49,7 +49,8 @@ pub struct Images {
     /// The pull policy from the command line, which overrules those in the file.
     pub pull: Option<Pull>,
     pub requester: Requester,
-    /// Not in an edit, where a new digest would restart services unasked.
+    /// Whether to look up `latest` again. False in an edit, where a new digest would restart
+    /// services unexpectedly.
     pub renews_latest: bool,
     pub of_services: Vec<Image>,
     /// The result of looking up each image name for this deployment.
@@ -174,7 +175,7 @@ impl Images {
         ))))
     }
 
-    /// The volumes that the images declare which the managers keep, by the name of the service.
+    /// Fetches the `VOLUME` paths of the images that the managers store, by service name.
     async fn volumes_in_swarm(
         &self,
         connection: &Connection,
@@ -233,7 +234,7 @@ impl Images {
         }
     }
 
-    /// The digests to remember, by service. Those of inactive profiles stay.
+    /// Returns the image digests to record, by service. Those of inactive profiles are kept.
     pub fn record(&self, objects: &Objects, context: &Context) -> BTreeMap<String, String> {
         let mut images = context.record.images.clone();
         images.retain(|service, _| context.running.contains_key(service));
@@ -310,7 +311,8 @@ pub fn previous(service: &str, name: &str, context: &Context) -> Option<Pinned> 
     Some(Pinned { image, platforms: platforms(spec).to_vec() })
 }
 
-/// The first service of a group chooses the node, which must suit the images of all.
+/// Restricts the services of a data group to the platforms that all their images support. The first
+/// service chooses the node, which must suit the others too.
 fn narrow_platforms(objects: &mut Objects, renewed: &[usize]) {
     let mut groups: BTreeMap<&str, Vec<&[Platform]>> = BTreeMap::new();
     for service in &objects.services {

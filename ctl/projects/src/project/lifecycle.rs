@@ -252,7 +252,7 @@ async fn has_tasks(connection: &Connection, service: &Service) -> Result<bool, F
     Ok(task::list(connection, filters).await?.iter().any(is_alive))
 }
 
-/// The services of the last deployment; none if another tool has deployed the stack.
+/// Fetches the services of the last deployment. Returns none if another tool deployed the stack.
 async fn last_deployed(connection: &Connection, stack: &str) -> Result<Vec<StackService>, Failure> {
     let tables = fallback::read::history(connection, stack).await?;
     let records = History::read(&tables, stack)?.records;
@@ -260,7 +260,7 @@ async fn last_deployed(connection: &Connection, stack: &str) -> Result<Vec<Stack
     Ok(content.map(|content| content.services.clone()).unwrap_or_default())
 }
 
-/// The length of the longest chain of dependencies from a service.
+/// Returns the length of the longest chain of dependencies from a service.
 fn depth(deployed: &[StackService], service_name: &str) -> isize {
     let (mut names, mut depth) = (vec![service_name], -1);
     // The leader refuses cycles, but a stored one must not hang this.
@@ -273,7 +273,8 @@ fn depth(deployed: &[StackService], service_name: &str) -> isize {
     depth
 }
 
-/// The replicas before the stop, or else those of the file, which may be 0.
+/// Returns the number of replicas to start: the count before the stop, or else that of the file,
+/// which may be 0.
 fn former_replicas(service: &Service, deployed: &[StackService]) -> u64 {
     let mut specs = deployed.iter().filter_map(|deployed| deployed.spec.as_ref());
     let in_file = specs.find(|spec| name(Some(spec)) == service.name()).and_then(replicas);

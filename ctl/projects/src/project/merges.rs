@@ -91,7 +91,7 @@ impl Merges {
         self.checked.is_empty()
     }
 
-    /// The merges that write or remove a file.
+    /// Returns the merges that write or remove a file.
     pub fn changing(&self) -> impl Iterator<Item = &FileMerge> {
         let all = self.checked.iter();
         all.filter(|(_, found)| !found.written.is_empty() || !found.removed.is_empty())
@@ -271,7 +271,8 @@ fn check_complete(merge: &FileMerge, merged: MergedFiles) -> Result<MergedFiles,
     Err(Failure::Invalid(one_line(&text)))
 }
 
-/// For a volume without a list, nothing says which side has changed a file of code.
+/// Checks the merge for a volume without a file list. Fails if files differ and the user has not
+/// chosen a side, because nothing records which side changed them.
 fn first_comparison(merge: &FileMerge, found: MergedFiles) -> Result<MergedFiles, Failure> {
     let unasked = found.written.iter().filter(|path| !merge.forced.contains(path));
     let mut different: Vec<String> = unasked.chain(&found.conflicts).cloned().collect();

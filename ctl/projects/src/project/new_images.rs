@@ -235,7 +235,8 @@ pub async fn confirm_major_versions(
     Ok(())
 }
 
-/// Empty if the user may not list the nodes. The images of all platforms count then.
+/// Fetches the platforms of the nodes. Returns none if the user may not list nodes; the images of
+/// all platforms count then.
 async fn platforms_of_nodes(connection: &Connection) -> BTreeSet<String> {
     let request = connection.request(ListNodesRequest::default());
     let listed = connection.control().list_nodes(request).await;
@@ -243,7 +244,8 @@ async fn platforms_of_nodes(connection: &Connection) -> BTreeSet<String> {
     platform_names(&nodes)
 }
 
-/// The oldest first. Empty under a stock leader, or that of an earlier release.
+/// Lists the images whose update has failed, oldest first. Returns none under a stock leader, or
+/// one of an earlier release.
 async fn failed_images(connection: &Connection) -> Result<Vec<String>, Failure> {
     let request = connection.request(ListImageUpdatesRequest {});
     let updates = match connection.maintenance().list_image_updates(request).await {

@@ -135,7 +135,7 @@ pub fn status(service: &Service, health: &ServiceHealth) -> String {
     }
 }
 
-/// Also those in mode `host`, which `service ls` leaves out.
+/// Returns a service's published ports, including those in mode `host`, which `service ls` omits.
 fn published(service: &Service) -> impl Iterator<Item = &PortConfig> {
     let ports = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     ports.filter(|port| port.published_port != 0)
@@ -157,7 +157,8 @@ fn site(site: &SiteHealth) -> String {
     format!("https://{name}{path}{state}")
 }
 
-/// The worst state of the service's backups, and the age of the oldest.
+/// Describes the worst state among the service's backups or, if all are fine, the age of the
+/// oldest.
 fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
     let own = statuses
         .iter()

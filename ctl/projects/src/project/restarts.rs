@@ -24,7 +24,8 @@ use crate::stack::{
     list::{of_stack, services},
 };
 
-/// Those services of a request that lose no running task by a further change.
+/// Returns the services for which a further change costs no running task: the request replaces
+/// their tasks anyway, or their tasks keep failing.
 pub async fn unavoidable(
     connection: &Connection,
     request: &DeploymentRequest,
@@ -36,7 +37,7 @@ pub async fn unavoidable(
     Ok(names)
 }
 
-/// The services whose tasks keep failing, and that have none that runs or has completed.
+/// Lists the services whose tasks keep failing, and that have no running or completed task.
 async fn failing(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
     let labels = of_stack(stack).labels.into_iter().collect();
     let tasks = task::list(connection, Filters { labels, ..Filters::default() }).await?;

@@ -69,7 +69,7 @@ pub async fn seed(
     Ok(())
 }
 
-/// The services that mount the volume, and the other members of their data groups.
+/// Returns the services that mount the volume, and the other members of their data groups.
 fn neighbours(file: &StackFile, name: &str) -> Vec<ServiceSpec> {
     let specs = || file.services.iter().filter_map(|service| service.spec.as_ref());
     let mounts =

@@ -43,7 +43,7 @@ impl StoredProject {
         }
     }
 
-    /// The stored variables.
+    /// Returns the stored variables, except those that apply only to the local machine.
     pub fn variables(&self) -> BTreeMap<String, String> {
         let stored = self.0.as_ref().and_then(|found| found.variables.clone());
         let mut values = stored.unwrap_or_default().values;
@@ -55,7 +55,7 @@ impl StoredProject {
         self.0.as_ref()?.record.as_ref()
     }
 
-    /// The folder whose paths the services mount in place.
+    /// Returns the folder whose paths the services mount in place, if there is one.
     pub fn in_place(&self) -> Option<Folder> {
         self.record()?.in_place.clone()
     }
@@ -65,12 +65,12 @@ impl StoredProject {
         self.0.as_ref().is_some_and(|found| found.changes_files)
     }
 
-    /// The stack that was deployed from the same folder, if this one is new.
+    /// Returns the stack that was deployed from the same folder, if this stack is new.
     pub fn stack_of_folder(&self) -> Option<&str> {
         Some(self.0.as_ref()?.stack_of_folder.as_str()).filter(|stack| !stack.is_empty())
     }
 
-    /// The part of a translation's context that comes from here.
+    /// Builds the part of a translation's context that comes from the stored project.
     pub fn context(&self) -> Context {
         let Some(found) = &self.0 else { return Context::default() };
         let mut record = found.record.clone().unwrap_or_default();
@@ -94,7 +94,7 @@ impl StoredProject {
     }
 }
 
-/// The stored variables of a stack.
+/// Fetches the stored variables of a stack.
 pub async fn variables(
     connection: &Connection,
     stack: &str,

@@ -38,8 +38,8 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2 * 60);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const STOCK_LEADER: &str = "the leader is a stock manager";
 
-/// The stack's local volumes that have or had data. A stock leader knows of none, and takes no
-/// seed either.
+/// Lists the stack's local volumes that have or had data. A stock leader reports none, and does not
+/// accept a seed either.
 pub async fn list(
     connection: &Connection,
     stack: &str,
@@ -52,8 +52,8 @@ pub async fn list(
     }
 }
 
-/// The stack's volumes that stand for paths of the project or for anonymous volumes. Compose
-/// would not use them.
+/// Lists the stack's volumes that replace paths of the project or anonymous volumes. Compose would
+/// not use them.
 pub async fn copies(connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
     let mut names = list(connection, stack).await?.names;
     names.retain(|name| is_copy(stack, name));
@@ -81,7 +81,7 @@ pub async fn remove_copies(
     remove(session, stack, &[], spared.chain(kept.iter().cloned()).collect(), false).await
 }
 
-/// The digests that these images have on the nodes where Compose has run the project.
+/// Fetches the digests that these images have on the nodes where Compose has run the project.
 pub async fn images_of_compose(
     connection: &Connection,
     stack: &str,
@@ -213,7 +213,7 @@ pub async fn remove(
     stored::all_done(failures)
 }
 
-/// Like [`Failure::call`], and says what to do if the managers lack the method.
+/// Converts an error like [`Failure::call`], and adds advice if the leader lacks the method.
 pub(super) fn failed(doing: String) -> impl FnOnce(Status) -> Failure {
     move |status| match status.code() {
         Code::Unimplemented => Failure::Invalid(one_line(&format!(
@@ -249,7 +249,8 @@ async fn check_leader(
     Err(Failure::Invalid(one_line(&format!("{STOCK_LEADER}, and {why}; finish the takeover"))))
 }
 
-/// The local volumes that the specs create for the stack, and the external ones.
+/// Returns the names of the local volumes that the specs create for the stack, and of the external
+/// ones.
 fn volume_names(stack: &str, specs: &[&ServiceSpec]) -> (Vec<String>, Vec<String>) {
     let all = specs.iter().flat_map(|spec| mounts(spec.task.as_deref()));
     let external = all.filter(|mount| {
@@ -261,7 +262,7 @@ fn volume_names(stack: &str, specs: &[&ServiceSpec]) -> (Vec<String>, Vec<String
     BTreeSet::from_iter(local).into_iter().partition(|name| !external.contains(name))
 }
 
-/// For a call in which the leader asks nodes.
+/// Builds a request with a longer timeout, for a call in which the leader contacts nodes.
 pub(super) fn slow_request<T>(connection: &Connection, message: T) -> Request<T> {
     connection.request_within(message, connection.timeout().max(CHECK_TIMEOUT_MIN))
 }

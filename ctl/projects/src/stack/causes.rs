@@ -133,7 +133,8 @@ fn unfinished(deployment: &Deployment) -> impl Iterator<Item = &ServiceProgress>
         .filter(|service| !service.has_converged && !service.summary.is_empty())
 }
 
-/// The health check of the newest task that it has stopped, or that still waits for it.
+/// Returns the health check failure of the newest task that was stopped as unhealthy or, with
+/// `with_starting`, is still starting.
 async fn failed_check(
     connection: &Connection,
     service: &Service,

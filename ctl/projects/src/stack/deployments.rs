@@ -83,7 +83,7 @@ pub async fn clear(connection: &Connection, stack: &str) -> Result<(), Failure> 
         .await
 }
 
-/// The deployments of a stack, the newest first.
+/// Fetches the deployments of a stack, newest first.
 pub async fn records(connection: &Connection, stack: &str) -> Result<Vec<Record>, Failure> {
     let tables = fallback::read::history(connection, stack).await?;
     Ok(History::read(&tables, stack)?.records)

@@ -162,7 +162,7 @@ impl RolloutOptions {
         !self.yes && !self.is_dry_run()
     }
 
-    /// The beginning of a dry run.
+    /// Plans the deployment and prints its summary, as the first part of a dry run.
     pub(crate) async fn summarize(
         &self,
         session: &Session,
@@ -175,7 +175,7 @@ impl RolloutOptions {
         Ok(plan)
     }
 
-    /// The rest of a dry run.
+    /// Prints the changes field by field, as the second part of a dry run.
     pub(crate) async fn show_details(
         &self,
         session: &mut Session,
@@ -386,7 +386,7 @@ async fn outcome(
     )))
 }
 
-/// The number of services that a deployment applies.
+/// Counts the services that a deployment applies.
 pub fn deployed_services(deployment: &Deployment) -> usize {
     (deployment.services as usize).saturating_sub(deployment.left.len())
 }

@@ -89,8 +89,8 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Like [`add_credentials`], except for the images that anybody can pull. Their services also lose
-/// the login that they have. Returns the names of the services that get one.
+/// Adds registry credentials like [`add_credentials`], except for public images, whose services
+/// also lose the login that they have. Returns the names of the services that get one.
 pub async fn add_needed_credentials(
     objects: &mut Objects,
     requester: &Requester,
@@ -141,7 +141,7 @@ fn image_of_file(spec: &ServiceSpec) -> Option<&str> {
     spec.annotations.as_ref()?.labels.get(IMAGE_LABEL).map(String::as_str)
 }
 
-/// The platforms that the tasks of a spec may run on; empty for any.
+/// Returns the platforms that the tasks of a spec may run on. An empty list allows any.
 pub fn platforms(spec: &ServiceSpec) -> &[Platform] {
     spec.task
         .as_ref()

@@ -91,7 +91,7 @@ impl Kept {
         Ok(Kept { number, files: files.unwrap_or_default(), has_changed_since })
     }
 
-    /// The paths and texts, the main files first.
+    /// Returns the path and the text of each file, with the main files first.
     fn texts(&self) -> Vec<(&String, &String)> {
         let position = |path| self.files.main_paths.iter().position(|main| main == path);
         let mut texts = Vec::from_iter(&self.files.texts);

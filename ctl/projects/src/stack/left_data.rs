@@ -75,8 +75,8 @@ fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<S
     sentences
 }
 
-/// The volumes of the specs, and those that the services have pinned in slots that they no longer
-/// have.
+/// Collects the volumes that the specs mount, and those that the services have pinned for slots
+/// that no longer exist.
 fn named_volumes(services: &[Service], listed: &[LocalVolume]) -> BTreeSet<String> {
     let specs = services.iter().filter_map(|service| service.spec.as_ref());
     let mut names: BTreeSet<String> =

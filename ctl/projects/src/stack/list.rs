@@ -92,7 +92,7 @@ impl Tasks {
     }
 }
 
-/// The number of services of each stack.
+/// Counts the services of each stack.
 pub fn services_by_stack(services: &[Service]) -> BTreeMap<&str, usize> {
     let mut stacks = BTreeMap::new();
     for service in services {
@@ -113,7 +113,7 @@ pub fn of_stack(stack: &str) -> Selection {
     }
 }
 
-/// The services of a stack, ordered by name.
+/// Fetches the services of a stack, ordered by name.
 pub async fn services(connection: &Connection, stack: &str) -> Result<Vec<Service>, Failure> {
     let services = Service::list(connection, of_stack(stack)).await;
     let mut services =

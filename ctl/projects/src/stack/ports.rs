@@ -90,7 +90,7 @@ pub fn warn_of_ipv6(file: &StackFile, running: &BTreeMap<String, ServiceSpec>, n
     eprintln!("Warning: {}", one_line(&text));
 }
 
-/// The TCP ports of the containers that are published, or that the proxy uses.
+/// Returns the containers' TCP ports that are published, or that the proxy connects to.
 fn ports(spec: &ServiceSpec) -> BTreeSet<u16> {
     let published = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let published = published.filter(|port| port.protocol() == Protocol::Tcp);

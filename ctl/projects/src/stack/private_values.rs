@@ -97,7 +97,7 @@ impl Written {
         self.has(value) && self.text_after(name).any(is_value)
     }
 
-    /// The rest of the text after each place where it has these whole words.
+    /// Returns the rest of the text after each occurrence of `words` as whole words.
     fn text_after<'t>(&'t self, words: &'t str) -> impl Iterator<Item = &'t str> {
         let places = self.text.match_indices(words).map(|(start, _)| start);
         let starts = places.filter(|start| !self.text[..*start].ends_with(char::is_alphanumeric));

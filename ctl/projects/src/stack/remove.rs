@@ -93,7 +93,7 @@ impl Removal {
     pub const WHOLE: Removal =
         Removal { is_dry_run: false, is_detached: false, wait: None, names_left_data: false };
 
-    /// Like [`Removal::remove`], and a stack that is not there is no error.
+    /// Removes a stack like [`Removal::remove`], but succeeds if the stack does not exist.
     pub async fn remove_if_present(
         &self,
         session: &mut Session,

@@ -41,7 +41,7 @@ const PREDICTED_MAX: usize = 100;
 #[derive(Clone, Copy)]
 pub enum Values {
     All,
-    /// Those that the Compose files have.
+    /// Only the values that are written in the Compose files.
     OfFiles,
 }
 
@@ -185,7 +185,7 @@ pub fn warn(request: &DeploymentRequest, plan: &DeploymentPlan) {
     plan.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
 }
 
-/// The name of the network.
+/// Returns the name of the network that a change is about.
 pub fn network_name(change: &NetworkChange) -> &str {
     let spec = change.new.as_ref().or(change.old.as_ref());
     spec.and_then(|spec| spec.annotations.as_ref()).map_or("", |annotations| &annotations.name)
@@ -286,7 +286,8 @@ fn network_fields(spec: &NetworkSpec) -> Value {
     serde_json::to_value(shapes::NetworkSpec::from(spec)).unwrap_or_default()
 }
 
-/// The fields of a secret or config. Text is compared line by line.
+/// Converts a secret or config to JSON for comparison. Text is split, so that it is compared line
+/// by line.
 fn payload_fields(payload: &PayloadSummary, is_secret: bool) -> Value {
     let mut fields = json!({ "Labels": payload.labels });
     for (field, name) in [("Driver", &payload.driver), ("Templating", &payload.templating)] {

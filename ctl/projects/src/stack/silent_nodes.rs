@@ -61,7 +61,8 @@ async fn is_silent(connection: &Connection, task_id: &str) -> bool {
     }
 }
 
-/// Only the stored nodes have the labels of a pair.
+/// Returns whether the machine with this host name is paired with a skepd. Lists the stored nodes,
+/// because only they have the labels of a pair.
 async fn has_skepd(mut connection: &Connection, host: &str) -> bool {
     let filters = Filters { names: vec![host.to_owned()], ..Filters::default() };
     let nodes = connection.list_stored(filters).await.unwrap_or_default();

@@ -136,7 +136,7 @@ impl Cancel {
     }
 }
 
-/// The deployments of a stack, the newest first. There is at least one.
+/// Fetches the deployments of a stack, newest first. Fails if there are none.
 async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure> {
     let tables = fallback::read::history(&session.connection, stack).await?;
     let records = History::read(&tables, stack)?.records;
@@ -194,7 +194,8 @@ fn print(
     Ok(())
 }
 
-/// The record of a deployment does not change with its services.
+/// Prints the services whose rollback began after the deployment finished, which the deployment's
+/// record does not show.
 fn print_later_rollbacks(
     output: &mut Output,
     deployment: &Deployment,

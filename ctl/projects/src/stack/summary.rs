@@ -44,7 +44,7 @@ pub fn line(stack: &str, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) -
     Some(format!("{}: {what}", key(stack, name(Some(spec)))))
 }
 
-/// The lines about two deployments.
+/// Describes how the services of two deployments differ.
 pub fn between(stack: &str, old: &[StackService], new: &[StackService]) -> Vec<String> {
     fn find<'s>(services: &'s [StackService], like: &ServiceSpec) -> Option<&'s ServiceSpec> {
         specs(services).find(|spec| name(Some(spec)) == name(Some(like)))

@@ -13,7 +13,7 @@ use crate::project::ps::{health, status};
 /// A service that has a problem.
 pub struct Problem {
     pub service: String,
-    /// As `skep ps` has it.
+    /// The service's status, as `skep ps` shows it.
     pub status: String,
 }
 
@@ -27,7 +27,8 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Empty under a leader that cannot tell.
+/// Lists the current problems of a stack's services. Returns none if the leader cannot report
+/// health.
 pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
     let Ok((services, all)) = tokio::try_join!(services(connection, stack), health(connection))
     else {

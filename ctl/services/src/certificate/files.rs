@@ -68,7 +68,8 @@ fn check_blocks(name: &str, text: &str) -> Result<Option<String>, Failure> {
 mod tests {
     use super::*;
 
-    /// The files are separated by `;`, and their blocks by `,`. They are named by their numbers.
+    /// Reads test files and describes the result. In `files`, `;` separates files and `,` their
+    /// blocks. The files are named by their numbers.
     fn outcome(files: &str) -> String {
         let block = |label: &str| match label {
             "json" => r#"{"Certificates": [{"Certificate": "YQ==", "Key": "Yg=="}]}"#.to_owned(),

@@ -45,7 +45,7 @@ pub fn parse(text: &str) -> Result<TsigKey, InvalidValue> {
     })
 }
 
-/// The words that follow a keyword.
+/// Returns the word after each occurrence of `keyword`.
 fn after<'t>(words: &[&'t str], keyword: &str) -> Vec<&'t str> {
     let pairs = words.windows(2).filter(|pair| pair[0].trim_end_matches(':') == keyword);
     pairs.map(|pair| pair[1]).collect()

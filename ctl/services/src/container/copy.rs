@@ -88,14 +88,15 @@ struct ResolvedPath {
     is_special: bool,
 }
 
-/// The task and the path, if the text names a container. A local path with a colon begins with `/`
-/// or `.`.
+/// Splits `TASK:PATH`, or returns `None` for a local path. A local path that contains a colon must
+/// begin with `/` or `.`.
 fn in_container(text: &str) -> Option<(&str, &str)> {
     text.split_once(':')
         .filter(|(task, _)| !task.is_empty() && !task.starts_with('.') && !task.contains('/'))
 }
 
-/// The name of the copy within a folder, or `None` if the path names the contents of a folder.
+/// Returns the name that the copy gets within a folder, or `None` if the path names the contents of
+/// a folder.
 fn own_name(path: &str) -> Option<&str> {
     path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".", ".."].contains(name))
 }
@@ -372,12 +373,12 @@ async fn stop_signal() -> io::Result<()> {
     Ok(())
 }
 
-/// The folder of a path in a container that ends with `name`.
+/// Returns the parent folder of a container path that ends with `name`.
 fn parent<'p>(path: &'p str, name: &str) -> &'p str {
     path.trim_end_matches('/').strip_suffix(name).filter(|parent| !parent.is_empty()).unwrap_or("/")
 }
 
-/// The engine's description of the path that a response is about.
+/// Decodes the engine's description of the requested path from the response headers.
 fn path_stat(head: &ContainerHead) -> Option<Value> {
     let encoded = head.headers.get("x-docker-container-path-stat")?;
     serde_json::from_slice(&BASE64_STANDARD.decode(encoded).ok()?).ok()
@@ -393,7 +394,7 @@ fn follow_links(path: PathBuf) -> PathBuf {
     std::iter::successors(Some(path), next).take(LINKS_MAX).last().unwrap_or_default()
 }
 
-/// The local path of the copy of a source with this name.
+/// Determines the local path to which a source with this name is copied.
 fn local_target(local: &str, name: Option<&str>, is_folder: bool) -> Result<PathBuf, Failure> {
     let refused = |why: &str| Err(Failure::Invalid(format!("cannot copy to {local}: {why}")));
     // The user's own link at the end of the path is followed; those within a folder are not.

@@ -40,8 +40,8 @@ use super::{
 
 /// Tasks in which `--all` runs the command at the same time.
 const PARALLEL_MAX: usize = 64;
-/// How long after the end of the output the engine may take to know the exit code, and how often it
-/// is asked.
+/// How long after the end of the output the engine may take to report the exit code, and how often
+/// it is polled.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the 5 s for which an engine waits until the command has started.
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -173,7 +173,8 @@ impl Exec {
     }
 }
 
-/// The result is the highest exit code.
+/// Runs the command in all containers, with a prefix on each line of output. Returns the highest
+/// exit code.
 async fn in_all(
     backend: &Backend,
     containers: Vec<TaskContainer>,

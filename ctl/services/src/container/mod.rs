@@ -34,8 +34,9 @@ use skep_ctl_base::{
     objects::Stored as _,
 };
 
-/// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and
-/// running ones first. A name that matches nothing else may be that in the file of a project.
+/// Finds the containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` names: at least
+/// one, with running ones first. A name that matches nothing else may be a service's key in the
+/// project's Compose file.
 pub(crate) async fn find_all(
     connection: &Connection,
     given: &str,
@@ -86,8 +87,8 @@ fn described(container: &TaskContainer) -> String {
     one_line(&format!("{} on {}", container.name, container.hostname))
 }
 
-/// The failure of a call that may break at any time. The advice for requests with a deadline does
-/// not apply to it.
+/// Converts the error of a long-running call whose connection may break at any time. The advice for
+/// requests with a deadline does not apply to it.
 fn broken(doing: String, status: Status) -> Failure {
     match std::error::Error::source(&status) {
         Some(_) => {
@@ -97,7 +98,7 @@ fn broken(doing: String, status: Status) -> Failure {
     }
 }
 
-/// The values of `--env`. A name without a value gets the one that it has in this process.
+/// Resolves the values of `--env`. A name without a value takes it from this process's environment.
 fn variables(given: &[String]) -> Vec<String> {
     let with_value = |entry: &String| {
         if entry.contains('=') {

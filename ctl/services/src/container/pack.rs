@@ -28,7 +28,7 @@ pub fn pack(source: &Path, name: &Path, archive: impl Write) -> io::Result<()> {
 
 struct Packer<W: Write> {
     builder: Builder<W>,
-    /// For the files with hard links, by device and inode.
+    /// The first archived name of each file with hard links, by device and inode.
     first_names: HashMap<(u64, u64), PathBuf>,
 }
 

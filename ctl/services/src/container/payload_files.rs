@@ -50,7 +50,7 @@ impl PayloadFiles {
         self.0.contains(&normalized(path))
     }
 
-    /// Those in a folder, at any depth, relative to it.
+    /// Returns the config and secret files at any depth below `folder`, relative to it.
     pub fn below(&self, folder: &Path) -> Vec<PathBuf> {
         let folder = normalized(folder);
         let relative = self.0.iter().filter_map(|path| path.strip_prefix(&folder).ok());

@@ -17,7 +17,7 @@ impl<'p> Prefixed<'p> {
         Prefixed { prefix, line: Vec::new() }
     }
 
-    /// The lines that `data` completes.
+    /// Buffers `data`, and returns the lines that it completes.
     pub fn lines(&mut self, data: &[u8]) -> Bytes {
         let mut lines = Vec::new();
         for part in data.split_inclusive(|byte| *byte == b'\n') {

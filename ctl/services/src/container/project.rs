@@ -37,12 +37,12 @@ pub struct ProjectChoice {
 }
 
 impl ProjectChoice {
-    /// For a command that spells the options differently.
+    /// Creates the choice for a command that has its own spelling of these options.
     pub fn new(project_name: Option<String>, files: Vec<PathBuf>) -> ProjectChoice {
         ProjectChoice { project_name, files, ..ProjectChoice::default() }
     }
 
-    /// The name of the project's stack.
+    /// Determines the name of the project's stack.
     pub fn stack(&self) -> Result<String, Failure> {
         match &self.project_name {
             Some(name) => Ok(name.clone()),
@@ -72,8 +72,8 @@ impl ProjectChoice {
         *self != ProjectChoice::default()
     }
 
-    /// The service with this name in the file. If the user has named the project, it must have the
-    /// service: the same name could otherwise reach one of another project.
+    /// Finds the service with this key in the Compose file. If the user has named the project, it
+    /// must have the service, because the name could otherwise match a service of another project.
     pub async fn service(
         &self,
         connection: &Connection,

@@ -80,12 +80,13 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
     oom.into_iter().chain(failed_check(&container)).collect()
 }
 
-/// The exit code and the output of the task's last health check, if that has failed.
+/// Returns the exit code and the output of the task's last health check, if it failed.
 pub async fn health_check_failure(connection: &Connection, task_id: &str) -> Option<String> {
     failed_check(&container_state(connection, task_id).await.ok()?)
 }
 
-/// The addresses on which the task accepts TCP connections; `None` if its node cannot tell.
+/// Fetches the addresses on which the task accepts TCP connections. Returns `None` if its node
+/// cannot tell.
 pub async fn listeners(connection: &Connection, task_id: &str) -> Option<Vec<SocketAddr>> {
     let mut answer = ask_state(connection, task_id, containers::LISTENERS_QUERY).await.ok()?;
     serde_json::from_value(answer.get_mut("Listeners")?.take()).ok()

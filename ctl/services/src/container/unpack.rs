@@ -147,7 +147,8 @@ impl Unpacker {
         attributes.apply(&path)
     }
 
-    /// Where an entry goes. Only real folders lead there, and no links.
+    /// Returns the local path of an archive entry, and creates its parent folders. The path may
+    /// pass only through real folders, not through links.
     fn path_of(&self, name: &Path) -> io::Result<PathBuf> {
         let mut path = self.into.clone();
         for component in name.components() {

@@ -70,7 +70,7 @@ impl Explain {
     }
 }
 
-/// The explanation as text.
+/// Formats the explanation as lines of text.
 fn lines(explained: &ExplainResponse, nodes_shown: usize) -> Vec<String> {
     let ExplainResponse { service_name, notes, tasks, tasks_total, placements, .. } = explained;
     let mut lines: Vec<String> =
@@ -136,7 +136,7 @@ fn task_lines(
     lines
 }
 
-/// The explanation in the shape of inspected objects.
+/// Converts the explanation to JSON in the style of `inspect`.
 fn value(explained: &ExplainResponse) -> Value {
     let task = |task: &TaskExplanation| {
         json!({

@@ -80,7 +80,8 @@ impl List {
         session.output.list(Service::COLUMNS, &rows, &self.options)
     }
 
-    /// Only tables have notes and truncated values: scripts parse the other formats.
+    /// Builds a service's row. Only tables get notes and truncated values, because scripts parse
+    /// the other formats.
     fn row(&self, service: &Service, statuses: &[ServiceStatus], old: Option<&OldImages>) -> Value {
         let mut row = service.row();
         let replicas = running(service, statuses);

@@ -87,7 +87,8 @@ enum Subject {
     Task(Box<Task>),
 }
 
-/// The service that `given` names, else the service of the project in this folder.
+/// Finds the service that `given` names, or else the service with that key in this folder's
+/// project.
 async fn find_service(connection: &Connection, given: &str) -> Result<Service, Failure> {
     match resolve(connection, given).await {
         Err(missing @ Failure::NotFound { .. }) => {
@@ -97,7 +98,8 @@ async fn find_service(connection: &Connection, given: &str) -> Result<Service, F
     }
 }
 
-/// The service that `given` names, else the task, else the service of the project in this folder.
+/// Finds the service that `given` names, else the task, else the service with that key in this
+/// folder's project.
 async fn subject(connection: &Connection, given: &str) -> Result<Subject, Failure> {
     match resolve::<Service>(connection, given).await {
         Ok(service) => Ok(Subject::Service(Box::new(service))),

@@ -46,7 +46,7 @@ impl OldImages {
         Ok(found)
     }
 
-    /// The images, separated by commas.
+    /// Joins the names of the images with commas.
     pub fn names(&self) -> String {
         Vec::from_iter(self.0.keys().map(String::as_str)).join(",")
     }
@@ -66,7 +66,7 @@ fn image(spec: Option<&TaskSpec>) -> &str {
     spec.and_then(TaskSpec::container).map_or("", |container| &container.image)
 }
 
-/// The image without its digest, or with the beginning of it if nothing else differs from `wanted`.
+/// Drops the digest from an image. Keeps a short digest if nothing else differs from `wanted`.
 fn shortened(image: &str, wanted: &str) -> String {
     match image.split_once("@sha256:") {
         Some((name, digest)) if name == without_digest(wanted) => {

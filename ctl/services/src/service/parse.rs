@@ -3,8 +3,8 @@
 
 use skep_input::InvalidValue;
 
-/// The comma-separated fields of one line of CSV: a field in double quotes may hold commas, and
-/// `""` there is a quote.
+/// Splits one line of CSV into fields. A field in double quotes may contain commas, and `""` in it
+/// stands for a quote.
 fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
     let misplaced = "quote the whole field: \"KEY=VALUE,…\"";
     let mut fields = Vec::new();
@@ -47,7 +47,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// The value, which has to be there.
+    /// Returns the field's value, and fails if it has none.
     pub fn value(&self) -> Result<&str, InvalidValue> {
         let value = self.value.as_deref();
         value.ok_or_else(|| {
@@ -55,12 +55,12 @@ impl Field {
         })
     }
 
-    /// The value of a flag, which is true without a value.
+    /// Parses the field as a boolean. A field without a value is true.
     pub fn flag(&self) -> Result<bool, InvalidValue> {
         self.value.as_deref().map_or(Ok(true), boolean)
     }
 
-    /// The field as it was typed, for error messages.
+    /// Returns the field as it was typed, for error messages.
     pub fn text(&self) -> String {
         match &self.value {
             Some(value) => format!("{}={value}", self.key),
@@ -69,8 +69,8 @@ impl Field {
     }
 }
 
-/// The fields of a text in the long form of an option. White space around keys, and their case,
-/// mean nothing.
+/// Parses the `KEY=VALUE` fields of an option's long syntax. Keys are trimmed and converted to
+/// lower case.
 pub fn key_values(text: &str) -> Result<Vec<Field>, InvalidValue> {
     let field = |field: String| {
         let (key, value) = match field.split_once('=') {

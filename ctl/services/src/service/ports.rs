@@ -19,7 +19,7 @@ pub fn parse(text: &str) -> Result<Published, InvalidValue> {
     if text.contains('=') { long(text).map(|port| Published(vec![port])) } else { short(text) }
 }
 
-/// Which published ports are meant: those of some ports of the container.
+/// Selects published ports by their target ports in the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortKey {
     ports: Vec<(u32, Protocol)>,
@@ -35,8 +35,8 @@ impl PortKey {
     }
 }
 
-/// The container's ports in a text such as `80`, `53/udp`, or any text that publishes them. One
-/// that says in which mode means only what is published so.
+/// Parses a port selector, such as `80`, `53/udp`, or any text that publishes ports. If the text
+/// gives a `mode`, it selects only ports published in that mode.
 pub fn key(text: &str) -> Result<PortKey, InvalidValue> {
     let Published(ports) = parse(text)?;
     let mode = ports

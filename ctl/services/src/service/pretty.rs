@@ -14,7 +14,7 @@ use skep_proto::{
     },
 };
 
-/// The service; `networks` gives the names of networks by id.
+/// Formats a service as lines of text. `networks` maps network IDs to names.
 pub fn lines(service: &Service, networks: &BTreeMap<String, String>) -> Vec<String> {
     let spec = service.spec.clone().unwrap_or_default();
     let annotations = spec.annotations.unwrap_or_default();
@@ -176,7 +176,8 @@ fn resources(page: &mut Page, task: &TaskSpec) {
     }
 }
 
-/// How it is reached: with the ports that the managers chose, once they have.
+/// Adds the service's endpoint to the page, with the ports that the managers allocated once they
+/// have.
 fn endpoint(
     page: &mut Page,
     spec: Option<&EndpointSpec>,

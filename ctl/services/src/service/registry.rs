@@ -46,7 +46,7 @@ impl RegistryOptions {
         Ok(())
     }
 
-    /// For whom the image is looked up; `None` if it is not.
+    /// Returns on whose behalf the image is looked up, or `None` if it is not looked up.
     pub(crate) async fn requester(
         &self,
         connection: &Connection,
@@ -154,7 +154,7 @@ pub fn is_pinned_from(running: &str, name: &str) -> bool {
     name.digest.is_none() && running.digest.is_some_and(is_same)
 }
 
-/// The image of a task, if it runs a container.
+/// Returns the image of a task, if it runs a container.
 pub fn image_of(task: &TaskSpec) -> Option<&str> {
     Some(&task.container()?.image)
 }

@@ -109,7 +109,8 @@ fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: b
     })
 }
 
-/// The part of a spec that a field belongs to: `Image`, `Labels`, `UpdateConfig`.
+/// Shortens a field's path to the part of the spec that it belongs to, such as `Image`, `Labels` or
+/// `UpdateConfig`.
 fn short_name(field: &str) -> &str {
     let mut parts =
         field.split('.').skip_while(|part| matches!(*part, "TaskTemplate" | "ContainerSpec"));
@@ -163,7 +164,7 @@ pub async fn dry_run(session: &mut Session, service: &Service, number: u64) -> R
     dry_run::show(session, Some(service), &spec, SpecChange::Revert).await
 }
 
-/// The spec of a revision.
+/// Fetches the spec of the service's revision with this number.
 pub async fn spec(
     connection: &Connection,
     service: &Service,

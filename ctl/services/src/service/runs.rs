@@ -168,7 +168,7 @@ fn row(run: &JobRun) -> Value {
     })
 }
 
-/// The IDs of the tasks of a run; at least one.
+/// Fetches the IDs of the tasks of a run. Fails if there are none.
 pub async fn task_ids(
     connection: &Connection,
     service: &Service,

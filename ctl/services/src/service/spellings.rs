@@ -112,7 +112,7 @@ fn add(path: String, value: Value, fields: &mut BTreeMap<String, Value>) {
     }
 }
 
-/// How one spec differs from another, on one line.
+/// Describes on one line how one spec differs from another.
 fn difference(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>) -> String {
     let short = |path: &String| {
         path.trim_start_matches("TaskTemplate.").trim_start_matches("ContainerSpec.").to_owned()

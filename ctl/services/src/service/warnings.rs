@@ -122,8 +122,8 @@ pub fn print_second_rollback(service: &Service) {
     }
 }
 
-/// The warning if a rollback to `target` gives the service's data an older image. A rollback of a
-/// rollback returns to the newer one.
+/// Returns a warning if a rollback to `target` would run an older image on the service's data. A
+/// rollback of a rollback returns to the newer image, so it gets none.
 pub async fn of_older_image(
     connection: &Connection,
     service: &Service,

@@ -16,7 +16,7 @@ const CONTEXT: &str = "skep";
 const DEFAULT_CONTEXT: &str = "default";
 /// The name of the previous context follows.
 const DESCRIPTION_PREFIX: &str = "Skep on this machine, instead of context ";
-/// These take precedence over the selected context.
+/// The environment variables that take precedence over Docker's selected context.
 const OVERRIDING_VARIABLES: [&str; 2] = ["DOCKER_HOST", "DOCKER_CONTEXT"];
 
 #[derive(Debug, clap::Subcommand)]

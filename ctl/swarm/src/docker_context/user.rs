@@ -20,7 +20,7 @@ pub enum User {
 }
 
 impl User {
-    /// The caller; under sudo, root and the user who ran sudo.
+    /// Returns the calling user or, under sudo, both root and the user who ran sudo.
     pub(crate) fn callers() -> Result<Vec<User>, Failure> {
         match env::var("SUDO_UID") {
             Ok(uid) if uid != "0" && geteuid().is_root() => accounts(&["0", &uid]),
@@ -63,7 +63,7 @@ impl fmt::Display for User {
     }
 }
 
-/// The users with these IDs, or all users if none is given.
+/// Looks up the users with these IDs, or all users if none is given.
 fn accounts(uids: &[&str]) -> Result<Vec<User>, Failure> {
     let entries = output_of(Command::new("getent").arg("passwd").args(uids))
         .map_err(|error| Failure::Invalid(format!("cannot look up users with getent: {error}")))?;

@@ -47,7 +47,7 @@ impl Doctor {
     }
 }
 
-/// The word for a severity in the output of `skep doctor`.
+/// Returns the name of a severity in the output of `skep doctor`.
 pub(crate) fn severity_word(severity: Severity) -> &'static str {
     match severity {
         Severity::Problem => "problem",

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{IpamConfig, ipam_config::AddressFamily};
 
-/// What was given, each in its own text.
+/// The address options of `skep network create`.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Addresses")]
 pub struct AddressOptions {

@@ -10,8 +10,8 @@ use skep_ctl_base::{
 };
 use skep_proto::skep::{NetworkCheckRequest, NetworkCheckResponse, NetworkFinding};
 
-/// How long after the first look the second one comes, where something may have been a change under
-/// way: the managers take a fraction of it even under load.
+/// Delay before checking again, when a conflict may be only a change in progress. The managers
+/// finish one in a fraction of this time, even under load.
 const SECOND_LOOK_AFTER: Duration = Duration::from_secs(2);
 
 const COLUMNS: &[Column] =

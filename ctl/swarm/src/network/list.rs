@@ -82,7 +82,7 @@ impl LocalFilters {
     }
 }
 
-/// The filters that are applied here, and the others.
+/// Splits the filters into those that this command applies itself, and the others.
 fn local_filters(filters: &[String]) -> Result<(LocalFilters, Vec<String>), Failure> {
     let (mut local, mut others) = (LocalFilters::default(), Vec::new());
     for filter in filters {

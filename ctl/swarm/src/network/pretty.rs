@@ -9,7 +9,7 @@ use skep_proto::{skep::NetworkUsage, swarmkit::Network};
 
 use super::usage;
 
-/// The network, with its usage if the managers told it.
+/// Formats a network as lines of text, with its usage if the managers reported it.
 pub fn lines(network: &Network, usage: Option<&NetworkUsage>) -> Vec<String> {
     let spec = network.spec.clone().unwrap_or_default();
     let mut page = Page::default();

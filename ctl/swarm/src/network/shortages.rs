@@ -8,7 +8,8 @@ use skep_proto::skep::{NetworkShortagesRequest, NetworkShortagesResponse};
 /// The answer only adds details to other output, so the timeout is short.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The shortages; none if the leader cannot tell, as a stock one, or does not answer.
+/// Fetches the address shortages. Returns none if the leader does not answer, or is a stock
+/// manager.
 pub async fn ask(connection: &Connection) -> NetworkShortagesResponse {
     let limit = ANSWER_TIMEOUT.min(connection.timeout());
     let request = connection.request_within(NetworkShortagesRequest {}, limit);
@@ -23,7 +24,7 @@ pub async fn warn(connection: &Connection) {
     }
 }
 
-/// Why this node waits for an address; empty if it does not.
+/// Returns why this node waits for an address, or an empty string if it does not.
 pub fn of_node<'s>(shortages: &'s NetworkShortagesResponse, node: &str) -> &'s str {
     let waits =
         shortages.waiting.iter().find(|waiting| waiting.node_ids.iter().any(|id| id == node));

@@ -11,7 +11,7 @@ use skep_proto::{
     swarmkit::{ListNetworksRequest, list_networks_request::Filters},
 };
 
-/// The status of the networks with these ids, by id; none of those whose managers do not tell it.
+/// Fetches the status of these networks, by ID. Omits those for which the managers report none.
 pub async fn of(
     connection: &Connection,
     network_ids: Vec<String>,

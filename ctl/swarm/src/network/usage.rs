@@ -7,8 +7,8 @@ use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_proto::skep::{AddressHolder, AddressHolderKind, NetworkUsage, NetworkUsageRequest};
 use tonic::Code;
 
-/// The usage of the networks with these ids, by id; none if the manager that leads cannot tell, as
-/// a stock one.
+/// Fetches the usage of these networks, by ID. Returns `None` if the leader does not support the
+/// call, as a stock manager does not.
 pub async fn of(
     connection: &Connection,
     network_ids: Vec<String>,
@@ -21,7 +21,7 @@ pub async fn of(
     }
 }
 
-/// The ids of the networks that a service, task or container uses.
+/// Fetches the IDs of the networks that a service, task or container uses.
 pub async fn in_use(connection: &Connection) -> Result<BTreeSet<String>, Failure> {
     let usage = ask(connection, NetworkUsageRequest::default()).await;
     let usage = usage.map_err(Failure::call("read the usage of networks"))?;
@@ -38,7 +38,7 @@ async fn ask(
     Ok(networks.into_iter().map(|usage| (usage.network_id.clone(), usage)).collect())
 }
 
-/// The usage in the shape of inspected objects; with holders when they were asked for.
+/// Converts the usage to JSON for `inspect`. With `holders`, includes what holds each address.
 pub fn value(usage: &NetworkUsage, holders: bool) -> Value {
     let subnets: Vec<Value> = usage
         .subnets
@@ -80,7 +80,7 @@ fn holder(holder: &AddressHolder) -> Value {
     })
 }
 
-/// The word for what holds an address.
+/// Returns the name of a kind of address holder.
 pub fn kind(kind: AddressHolderKind) -> &'static str {
     match kind {
         AddressHolderKind::Unspecified => "unknown",

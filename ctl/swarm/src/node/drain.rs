@@ -183,7 +183,7 @@ fn check_none_waits(leaving: &[LeavingTask]) -> Result<(), Failure> {
     ))))
 }
 
-/// The last column of a dry run.
+/// Describes the data that a task would leave behind, for the last column of a dry run.
 fn data_left(task: &LeavingTask, other: &[NodeData]) -> String {
     let of_task = || other.iter().filter(|data| data.task_id == task.id);
     if let Some(data) = of_task().find(|data| !data.blocking_volume.is_empty()) {
@@ -203,8 +203,8 @@ fn has_tasks(listing: &ListMovesResponse, node: &Node) -> bool {
     listing.nodes.iter().any(|drain| drain.node_id == node.id && drain.tasks_left > 0)
 }
 
-/// The nodes as they are now. Fails if one is not drained, although it is not being emptied any
-/// more.
+/// Reads the nodes again after their drain has ended. Fails if the availability of one is not
+/// `drain`.
 async fn drained(session: &Session, nodes: &[Node]) -> Result<Vec<Node>, Failure> {
     let mut drained = Vec::new();
     for node in nodes {
@@ -245,7 +245,8 @@ impl Activate {
     }
 }
 
-/// The refusal of a move can advise an option that only `skep volume move` has.
+/// Adds a hint to a refused move whose message advises an option, because only `skep volume move`
+/// has that option.
 fn with_command_of_option(mut failure: Failure) -> Failure {
     if let Failure::Call { status, hint, .. } = &mut failure
         && status.message().contains(" --")

@@ -50,7 +50,8 @@ impl LeavingTask {
     }
 }
 
-/// The tasks that a drain of these nodes replaces elsewhere. Warns of the proxies that it stops.
+/// Lists the tasks that a drain of these nodes replaces elsewhere. Warns of the proxies that it
+/// stops.
 pub async fn leaving_tasks(
     connection: &Connection,
     nodes: &[Node],
@@ -58,7 +59,7 @@ pub async fn leaving_tasks(
     leaving_tasks_if(connection, nodes, |_| true).await
 }
 
-/// Like `leaving_tasks`, for a change that stops only the tasks for which `stops` is true.
+/// Lists tasks like `leaving_tasks`, for a change that stops only those for which `stops` is true.
 pub async fn leaving_tasks_if(
     connection: &Connection,
     nodes: &[Node],
@@ -111,7 +112,7 @@ fn warn_about_proxies(tasks: &[Task], nodes: &[Node]) {
     }
 }
 
-/// The IDs of the sticky services.
+/// Fetches the IDs of the sticky services.
 async fn sticky_services(connection: &Connection) -> Result<HashSet<String>, Failure> {
     let cluster = cluster(connection).await?;
     let services = Service::list(connection, Selection::default())

@@ -115,7 +115,8 @@ impl List {
         Ok(())
     }
 
-    /// Only the state of a node's TLS needs the cluster's root, and the table does not show it.
+    /// Returns whether the cluster must be read. Only a node's TLS status needs the cluster's root
+    /// CA, and the table does not show it.
     fn needs_cluster(&self) -> bool {
         self.options.format != Format::Table && !self.options.quiet
     }
@@ -131,7 +132,7 @@ async fn daemons(mut connection: &Connection) -> Result<HashMap<String, Node>, F
     Ok(daemons.filter_map(by_engine).collect())
 }
 
-/// The new managers that receive the raft log, and do not vote yet.
+/// Finds the raft learners: new managers that receive the log, but do not vote yet.
 async fn learners(connection: &Connection, nodes: &[Node]) -> HashSet<String> {
     if !nodes.iter().any(lacks_vote) {
         return HashSet::new();

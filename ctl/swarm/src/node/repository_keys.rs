@@ -5,7 +5,7 @@ use skep_diagnosis::finding::shortened;
 use skep_proto::{skep::GetRepositoryRequest, swarmkit::Node};
 use tonic::Code;
 
-/// The warning for those of the nodes that have had the keys.
+/// Returns a warning if any of these nodes has had the keys of the backup repository.
 pub async fn warning(connection: &Connection, nodes: &[Node]) -> Option<String> {
     let request = connection.request(GetRepositoryRequest::default());
     let holders = match connection.repository().get_repository(request).await {

@@ -73,8 +73,8 @@ async fn tasks(connection: &Connection) -> Result<Vec<Task>, Status> {
     Ok(connection.control().list_tasks(request).await?.into_inner().tasks)
 }
 
-/// The specs are those of the services, and most of the text. An error may still repeat a secret of
-/// an old one.
+/// Converts tasks to JSON without their specs, which repeat those of the services and are most of
+/// the text. The redactor still sees each spec, because an error may quote a secret of an old one.
 fn without_specs(tasks: &[Task], redactor: &mut Redactor) -> Vec<Value> {
     let mut seen = HashSet::new();
     let shown = tasks.iter().map(|task| {

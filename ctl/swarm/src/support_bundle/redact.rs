@@ -79,7 +79,8 @@ impl Redactor {
         Redactor { with_environment, ..Redactor::default() }
     }
 
-    /// The object without its secrets. `kind` is the name of its message.
+    /// Returns a copy of the object without its secrets. `kind` is the name of its protobuf
+    /// message.
     pub fn object<M: Message + Default>(&mut self, kind: &str, object: &M) -> M {
         let mut message = dynamic(&format!("{PACKAGE}{kind}"), object);
         // Node labels are kept, because they are needed to understand placement.
@@ -193,7 +194,7 @@ mod tests {
         message
     }
 
-    /// The paths at which the text still stands.
+    /// Collects the paths of the strings that were not redacted.
     fn left(json: &serde_json::Value, path: &str, found: &mut BTreeSet<String>) {
         match json {
             serde_json::Value::String(text) if text.ends_with(REMOVED) => {}

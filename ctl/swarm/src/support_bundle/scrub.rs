@@ -18,7 +18,8 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// For what was removed from the objects, unless it is public elsewhere.
+    /// Creates a scrubber for the values that were redacted from the objects, except those that are
+    /// shown elsewhere.
     pub fn new(redactor: &Redactor) -> Result<Scrubber, BuildError> {
         let is_secret = |text: &&String| {
             text.chars().count() >= SECRET_CHARS_MIN && !redactor.shown.contains(*text)
@@ -36,14 +37,14 @@ impl Scrubber {
         Ok(Scrubber { secrets, count })
     }
 
-    /// The text without them.
+    /// Replaces the secrets in a text with a placeholder.
     pub fn scrub(&self, text: &str) -> String {
         let text = self.secrets.replace_all(text, &vec![REMOVED; self.count]);
         OWN_SECRETS.iter().fold(text, |text, prefix| without_words(&text, prefix))
     }
 }
 
-/// The text without the words that begin like this.
+/// Replaces each word that begins with `prefix` with a placeholder.
 fn without_words(text: &str, prefix: &str) -> String {
     let mut parts = text.split(prefix);
     let mut kept = parts.next().unwrap_or_default().to_owned();

@@ -42,7 +42,7 @@ pub enum Availability {
 }
 
 impl Availability {
-    /// The value as it is written on the command line.
+    /// Returns the value as it is written on the command line.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Availability::Active => "active",

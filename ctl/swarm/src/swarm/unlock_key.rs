@@ -48,7 +48,7 @@ impl UnlockKey {
     }
 }
 
-/// The unlock key that the daemon knows; empty when the swarm does not lock its managers.
+/// Fetches the unlock key from the daemon. It is empty if the swarm does not lock its managers.
 pub async fn current(connection: &Connection) -> Result<Zeroizing<String>, Failure> {
     let reply = connection.daemon().get_keys(connection.request(GetKeysRequest {})).await;
     let reply = reply.map_err(Failure::call("read the unlock key"))?.into_inner();

@@ -16,7 +16,7 @@ use skep_proto::skep::{
     UserCredential,
 };
 
-/// What tokens and certificates have in common.
+/// The options that the commands for a new token and a new certificate share.
 #[derive(Debug, clap::Args)]
 struct NewCredential {
     /// Time until it expires

@@ -77,7 +77,7 @@ impl Detach {
     }
 }
 
-/// The state of the volume on the node, until the plugin has detached it.
+/// Fetches the volume's publish status on the node. Returns `None` once the plugin has detached it.
 async fn pending(
     connection: &Connection,
     asked: &DetachVolumeRequest,

@@ -114,7 +114,7 @@ pub fn progress(operation: &VolumeOperation) -> String {
     }
 }
 
-/// The end of a sentence that says what an operation has stopped, or would stop.
+/// Formats a message suffix that names the services that an operation has stopped, or would stop.
 pub fn downtime(operation: &VolumeOperation) -> String {
     let [stopped, restarted] =
         [operation.stopped_at, operation.restarted_at].map(|at| SystemTime::try_from(at?).ok());

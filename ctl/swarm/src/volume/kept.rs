@@ -34,7 +34,7 @@ pub fn row(kept: &KeptData) -> Value {
     })
 }
 
-/// The status in the list of volumes.
+/// Formats the status of kept data for the list of volumes.
 pub fn status(kept: &KeptData) -> String {
     format!("kept data {}: {}, expires {}", kept.id, age(kept), expiry(kept))
 }

@@ -74,7 +74,7 @@ struct NodeOption {
 }
 
 impl NodeOption {
-    /// The ID of the node; empty without the option.
+    /// Resolves `--node` to a node ID. Returns an empty string if the option is not given.
     async fn id(&self, connection: &Connection) -> Result<String, Failure> {
         match &self.node {
             Some(given) => Ok(resolve_node(connection, given).await?.id),

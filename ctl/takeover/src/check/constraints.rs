@@ -97,7 +97,8 @@ pub struct Constrained<'p> {
     constraints: Vec<&'p str>,
 }
 
-/// The services with constraints that leave only nodes of `role`, and these constraints.
+/// Finds the services whose constraints allow only nodes of `role`, together with those
+/// constraints.
 pub fn constrained(inventory: &Inventory, role: NodeRole) -> Vec<Constrained<'_>> {
     let services = inventory.services.iter().filter_map(|service| {
         let placement = service.spec.as_ref()?.task.as_ref()?.placement.as_ref()?;

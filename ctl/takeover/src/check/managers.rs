@@ -42,7 +42,8 @@ pub fn unreachable(inventory: &Inventory) -> Vec<Finding> {
     ]
 }
 
-/// With as many managers as the quorum needs, the next one that fails stops all changes.
+/// Reports if no more managers are reachable than the quorum needs, because the next failure would
+/// then stop all changes.
 pub fn without_margin(inventory: &Inventory) -> Vec<Finding> {
     let members = managers(&inventory.nodes).count();
     let reachable = managers(&inventory.nodes).filter(|node| is_reachable(node)).count();

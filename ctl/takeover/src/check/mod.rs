@@ -114,7 +114,7 @@ pub async fn findings(connection: &Connection) -> Result<Vec<Finding>, Failure> 
     Ok(SWARM_CHECKS.iter().flat_map(|check| check(&inventory)).collect())
 }
 
-/// The skepd at `socket`, if one runs there and is a manager.
+/// Connects to the skepd at `socket`, if one runs there and is a manager.
 async fn skep_manager(socket: &Path, timeout: Duration) -> Option<Connection> {
     let connection = Connection::open(socket, timeout).await.ok()?;
     let status = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
@@ -123,7 +123,7 @@ async fn skep_manager(socket: &Path, timeout: Duration) -> Option<Connection> {
     is_manager.then_some(connection)
 }
 
-/// The word for a severity in the output of a takeover.
+/// Returns the name of a severity in the output of a takeover.
 pub fn severity_word(severity: Severity) -> &'static str {
     match severity {
         Severity::Problem => "blocks",

@@ -16,7 +16,8 @@ use crate::inventory::{Inventory, engine_version, is_skep};
 
 /// The oldest engine that joins Skep in its tests.
 const OLDEST_TRIED: [u32; 3] = [20, 10, 0];
-/// As leaders, these engines damage a snapshot of more than 4 MiB that they send, or crash.
+/// The engine versions that, as leaders, corrupt a snapshot of more than 4 MiB when they send it,
+/// or crash.
 const SNAPSHOT_CRASH: RangeInclusive<[u32; 3]> = [29, 1, 0]..=[29, 4, 3];
 
 fn names(nodes: &[&Node]) -> String {

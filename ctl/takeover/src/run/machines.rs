@@ -94,7 +94,8 @@ fn first_plugin(inventory: &Inventory) -> Option<&str> {
     in_use(inventory.volumes.iter(), inventory.secrets.iter()).first().map(|(_, name)| *name)
 }
 
-/// Why this engine cannot be promoted beside its daemon, if it is not a manager yet.
+/// Returns the port conflict that keeps this engine from being promoted beside its daemon. Returns
+/// `None` if there is none, or the engine is a manager already.
 pub(super) fn port_conflict(inventory: &Inventory, engine_id: &str) -> Option<String> {
     let node = |id: &str| inventory.nodes.iter().find(|node| node.id == id);
     let engine = node(engine_id).filter(|engine| engine.manager_status.is_none())?;
@@ -195,7 +196,8 @@ mod tests {
     use super::*;
     use crate::check::samples::Sample;
 
-    /// The manager m1 is paired, m2 is not. A proxy with the socket runs on `node`.
+    /// Builds a swarm in which manager m1 is paired and m2 is not. A proxy that mounts the Docker
+    /// socket runs on `node`.
     fn swarm(constraints: &[&str], node: &str) -> Inventory {
         let pair = [(ROLE_LABEL, MANAGER), (DAEMON_LABEL, "d1")].map(|(k, v)| (k.into(), v.into()));
         let sample = Sample::default().manager("m1").last_node(|n| labels_mut(n).extend(pair));

@@ -31,7 +31,7 @@ use crate::{
     record::{Record, RecordFile, RunLock, Wish},
 };
 
-/// What every run is told.
+/// The options that all runs of a takeover share, in either direction.
 #[derive(Debug, clap::Args)]
 pub struct Options {
     /// Do not prompt for confirmation
@@ -445,7 +445,7 @@ fn explain_timeout(condition: &WaitCondition, view: &SwarmView) {
     }
 }
 
-/// The changes that would follow, in a line each.
+/// Describes the changes that a run would make, one per line.
 pub fn plan_lines(view: SwarmView, goal: Goal) -> Vec<String> {
     let steps = forecast(view.clone(), goal);
     let mut lines = Vec::new();

@@ -9,7 +9,7 @@ use skep_ctl_base::{
 
 use crate::plan::Direction;
 
-/// The commands that resume or revert a stopped run.
+/// Returns advice on the commands that resume or revert a stopped run.
 pub fn next_commands(direction: Direction) -> &'static str {
     match direction {
         Direction::Takeover => {

@@ -263,8 +263,8 @@ impl Runner {
         }
     }
 
-    /// The record with this run's goal. A new one, or one that led the other way, gets a new
-    /// baseline.
+    /// Creates or updates the record with this run's goal. A new record, or one whose direction is
+    /// reversed, gets a new baseline.
     async fn record(&self, old: Option<Record>, view: &SwarmView) -> Result<Record, Failure> {
         let goal = self.goal(old.as_ref(), view).await?;
         let turns = old.as_ref().is_some_and(|old| old.goal.direction != goal.direction);
@@ -355,7 +355,7 @@ impl Runner {
         Ok(goal)
     }
 
-    /// The stock managers with what is worth keeping of them.
+    /// Fetches the stock managers, with the settings that the record keeps of them.
     async fn stock_managers(&self, view: &SwarmView) -> Result<Vec<StockManager>, Failure> {
         let nodes = Node::list(&self.session.connection, Selection::default()).await;
         let nodes = nodes.map_err(Failure::call("list nodes"))?;
@@ -373,7 +373,8 @@ impl Runner {
     }
 }
 
-/// Why the engine of this node could not store the swarm's cluster volumes as a manager.
+/// Returns why this node's engine could not store the swarm's cluster volumes as a manager, or
+/// `None` if it could.
 fn volume_conflict(inventory: &Inventory, node_id: &str) -> Option<String> {
     let volume = cluster_volumes::name(inventory.volumes.first()?);
     let node = inventory.nodes.iter().find(|node| node.id == node_id)?;

@@ -14,9 +14,9 @@ use std::{
 /// The paths that cannot move.
 #[derive(Default)]
 pub struct Fixed {
-    /// These keep their content too, such as the Compose files.
+    /// The paths that keep both their place and their content, such as the Compose files.
     pub spared: Vec<PathBuf>,
-    /// These get the new content.
+    /// The mount points, which stay in place but get the new content.
     pub mount_points: Vec<PathBuf>,
 }
 

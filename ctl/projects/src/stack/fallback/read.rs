@@ -81,7 +81,7 @@ impl Listed {
         Ok(())
     }
 
-    /// The objects as a manager has them.
+    /// Builds store tables from the listed objects, as a manager has them.
     pub fn tables(&self) -> Result<Tables, Failure> {
         let mut objects = self.objects.clone();
         objects.resources.extend(self.deployments.iter().cloned());
@@ -96,7 +96,7 @@ impl Listed {
     }
 }
 
-/// The tasks of the stack that have not ended, and belong to none of its services. The next writer
+/// Lists the stack's tasks that have not ended and belong to none of its services. The next writer
 /// of their volumes waits for them.
 async fn tasks_of_removed_services(
     connection: &Connection,

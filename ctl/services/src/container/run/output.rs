@@ -204,7 +204,8 @@ impl Log<'_> {
     }
 }
 
-/// The parts of a long line have one time, and a clock may go back.
+/// Returns the position of a log message: its timestamp and a counter. The counter is needed
+/// because the parts of a long line share a timestamp, and a clock may go back.
 fn next_position(last: Option<&Position>, message: &LogMessage) -> Position {
     let time = message.timestamp.map_or((0, 0), |time| (time.seconds, time.nanos));
     match last {

@@ -47,7 +47,7 @@ pub fn has_input() -> bool {
     }
 }
 
-/// The options of the task that waits.
+/// Returns the options for a task that only runs a waiting shell.
 pub fn of_shell(options: &OneOffOptions) -> OneOffOptions {
     let entrypoint = Some(Entrypoint { words: WAITING_SHELL.map(str::to_owned).into() });
     OneOffOptions { entrypoint, command: Vec::new(), stdin: true, tty: false, ..options.clone() }

@@ -132,7 +132,7 @@ impl ListChanges {
         ListChanges { credential_config: config.map(str::to_owned), ..self }
     }
 
-    /// The `--…-rm` options with a value that matches nothing in the spec.
+    /// Returns the `--…-rm` options whose value matches nothing in the spec.
     pub fn unmatched_removals(&self, found: &Resolved, spec: &ServiceSpec) -> Vec<String> {
         // `apply` creates the parts that it looks into, which must not count as a change.
         let mut before = spec.clone();

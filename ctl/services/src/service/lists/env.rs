@@ -14,7 +14,7 @@ pub fn variable(text: &str) -> Result<String, InvalidValue> {
     assignment(text, &value_here)
 }
 
-/// The variables in the text of files, in their order.
+/// Reads the variables from these files, in order.
 pub fn in_files(files: &[PathBuf]) -> Result<Vec<String>, Failure> {
     let mut variables = Vec::new();
     for file in files {

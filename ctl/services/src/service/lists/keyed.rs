@@ -55,7 +55,7 @@ impl Change<String> {
     }
 }
 
-/// The key of a `key=value` text.
+/// Returns the key of a `key=value` pair.
 pub fn key_of_pair(pair: &str) -> String {
     pair.split('=').next().unwrap_or_default().to_owned()
 }

@@ -87,7 +87,7 @@ pub struct CreateLists {
 }
 
 impl CreateLists {
-    /// The changes that the options ask for, including the contents of the files that they name.
+    /// Converts the options to list changes, and reads the files that they name.
     pub(crate) fn lists(&self) -> Result<ListChanges, Failure> {
         // Variables on the command line override those from files.
         let mut env = env::in_files(&self.env_file)?;

@@ -136,7 +136,7 @@ pub struct UpdateLists {
 }
 
 impl UpdateLists {
-    /// The changes that the options ask for.
+    /// Converts the options to list changes.
     pub(crate) fn lists(&self) -> ListChanges {
         macro_rules! change {
             ($add:ident, $remove:ident) => {

@@ -154,8 +154,8 @@ fn is_removed(objects: &Objects, removed: &[String], id: &str, name: &str) -> bo
     })
 }
 
-/// The file that a container gets, under the object's name unless told otherwise. Two objects with
-/// the same file are an error.
+/// Builds the target file of a secret or config, named after the object by default. Fails if
+/// another object has the same target.
 fn file_of(
     given: &FileReference,
     object: &Object,

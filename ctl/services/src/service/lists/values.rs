@@ -25,7 +25,7 @@ pub fn generic_resource(text: &str) -> Result<GenericResource, InvalidValue> {
     Ok(GenericResource { resource: Some(Resource::DiscreteResourceSpec(discrete)) })
 }
 
-/// The kind of a generic resource, such as `gpu`.
+/// Returns the kind of a generic resource, such as `gpu`.
 pub fn generic_kind(resource: &GenericResource) -> String {
     match &resource.resource {
         Some(Resource::DiscreteResourceSpec(discrete)) => discrete.kind.clone(),
@@ -34,7 +34,7 @@ pub fn generic_kind(resource: &GenericResource) -> String {
     }
 }
 
-/// How tasks are spread, such as `spread=node.labels.zone`.
+/// Parses a placement preference, such as `spread=node.labels.zone`.
 pub fn placement_preference(text: &str) -> Result<PlacementPreference, InvalidValue> {
     let refused = "write spread=node.labels.KEY or spread=engine.labels.KEY";
     let preference = old_preference(text).map_err(|_| InvalidValue::new(refused))?;
@@ -87,7 +87,7 @@ pub fn names_host(removed: &str, line: &str) -> bool {
     removed == line || line.split_once(' ').is_some_and(|(_, name)| name == removed)
 }
 
-/// The address of a name server.
+/// Parses the IP address of a DNS server.
 pub fn dns(text: &str) -> Result<String, InvalidValue> {
     let address: Result<IpAddr, _> = text.trim().parse();
     address.map(|a| a.to_string()).map_err(|_| {
@@ -112,7 +112,7 @@ pub fn domain(text: &str) -> Result<String, InvalidValue> {
     })
 }
 
-/// The key of what is to be removed, also where its value is named along.
+/// Parses the key of an entry to remove. A `=VALUE` after the key is ignored.
 pub fn key(text: &str) -> Result<String, InvalidValue> {
     given(text.split('=').next().unwrap_or_default())
 }

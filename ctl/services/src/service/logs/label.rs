@@ -51,7 +51,7 @@ impl Labels {
         Ok(labels)
     }
 
-    /// The label of a line.
+    /// Returns the label that says which task and node a log line comes from.
     pub async fn of(&mut self, message: &LogMessage) -> String {
         let context = message.context.clone().unwrap_or_default();
         if !self.by_task.contains_key(&context.task_id) {

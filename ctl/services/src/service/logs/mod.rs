@@ -232,8 +232,8 @@ fn with_names(text: &str, labels: &Option<Labels>) -> String {
     labels.as_ref().map_or_else(|| text.to_owned(), |labels| labels.with_names(text))
 }
 
-/// The wire counts from the end by negative numbers, one further: -1 is no line, -2 the last one; 0
-/// is all.
+/// Parses `--tail` into the API's encoding, which counts from the end with negative numbers: -1 is
+/// no line, -2 the last line, and 0 all lines.
 fn tail(text: &str) -> Result<i64, InvalidValue> {
     if text == "all" {
         return Ok(0);

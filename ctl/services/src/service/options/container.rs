@@ -74,7 +74,7 @@ pub fn command_line(text: &str) -> Result<CommandLine, InvalidValue> {
 }
 
 impl ContainerOptions {
-    /// The config that the credentials are taken from.
+    /// Returns the name of the config that holds the credential spec.
     pub(crate) fn credential_config(&self) -> Option<&str> {
         match &self.credential_spec {
             Some(Source::Config(name)) => Some(name),

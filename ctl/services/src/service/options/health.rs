@@ -82,8 +82,8 @@ impl HealthOptions {
     }
 }
 
-/// The check as engines take it: a command for the container's shell, or the JSON list that image
-/// files and compose files have.
+/// Converts `--health-cmd` to the engine's form. The value is a command for the container's shell,
+/// or a JSON list as in Dockerfiles and Compose files.
 fn test(command: &str) -> Result<Vec<String>, Failure> {
     if !command.trim_start().starts_with("[\"") {
         return Ok(vec!["CMD-SHELL".into(), command.into()]);

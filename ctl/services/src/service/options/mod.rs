@@ -61,7 +61,7 @@ enum EndpointMode {
 }
 
 impl Options {
-    /// The config that the credentials of the container's user are taken from.
+    /// Returns the name of the config that holds the container's credential spec.
     pub(crate) fn credential_config(&self) -> Option<&str> {
         self.container.credential_config()
     }
@@ -92,7 +92,8 @@ impl Options {
     }
 }
 
-/// The container of a task's spec.
+/// Returns the container spec of a task, and creates it if there is no runtime yet. Fails for other
+/// runtimes.
 pub fn container_of(task: &mut TaskSpec) -> Result<&mut ContainerSpec, Failure> {
     let runtime = task.runtime.get_or_insert_with(|| Runtime::Container(ContainerSpec::default()));
     match runtime {

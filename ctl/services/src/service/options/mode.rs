@@ -30,8 +30,8 @@ pub enum Mode {
     GlobalJob,
 }
 
-/// The mode of this kind, with one task where there is a number. A job completes as many as may run
-/// at once.
+/// Builds the default spec for a mode. A replicated service gets one replica, and a replicated job
+/// as many completions as may run at once.
 pub fn of_kind(mode: Mode, options: &ModeOptions) -> service_spec::Mode {
     let at_once = options.max_concurrent.unwrap_or(1).max(1);
     match mode {

@@ -109,14 +109,14 @@ impl Credentials {
     }
 }
 
-/// The path of Docker's `config.json`.
+/// Returns the path of Docker's `config.json`.
 fn docker_config() -> PathBuf {
     let folder = std::env::var_os("DOCKER_CONFIG").filter(|f| !f.is_empty()).map(PathBuf::from);
     let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".docker");
     folder.unwrap_or_else(home).join("config.json")
 }
 
-/// The registry of an image, as `docker login` names it.
+/// Returns the registry of an image, as `docker login` names it.
 fn registry(image: &str) -> &str {
     ImageReference::parse(image).map_or(DOCKER_HUB_LOGIN, |image| image.login())
 }

@@ -29,7 +29,7 @@ const LOOKUPS_MAX: usize = 8;
 pub struct Pinned {
     /// The image with its digest.
     pub image: String,
-    /// Empty if the registry reports none.
+    /// The platforms that the image supports. Empty if the registry reports none.
     pub platforms: Vec<Platform>,
 }
 

@@ -150,7 +150,7 @@ impl Restore {
         rows::print(&mut session.output, &found, &options)
     }
 
-    /// Whoever gives one of these options expects a restored volume, also from a dump.
+    /// Returns whether an option is given that implies restoring a volume, even from a dump.
     fn fills_volume(&self) -> bool {
         self.stop
             || self.node.is_some()
@@ -160,7 +160,7 @@ impl Restore {
             || self.wait.is_detached()
     }
 
-    /// The first option that kept data does not support.
+    /// Returns the first given option that applies only to backups, and not to kept data.
     fn option_for_backups(&self) -> Option<&'static str> {
         let given = [
             self.slot.is_some().then_some("--slot"),
@@ -170,7 +170,7 @@ impl Restore {
         given.into_iter().flatten().next()
     }
 
-    /// Why the command means kept data; `None` if it means backups.
+    /// Returns why the command restores kept data, or `None` if it restores backups.
     async fn why_kept_data(
         &self,
         connection: &Connection,
@@ -189,7 +189,7 @@ impl Restore {
         Ok(kept.iter().any(|kept| kept.id == *id).then_some("the ID is that of kept data"))
     }
 
-    /// Empty without `--node`.
+    /// Resolves `--node` to a node ID. Returns an empty string if the option is not given.
     async fn node_id(&self, connection: &Connection) -> Result<String, Failure> {
         NodeOption { node: self.node.clone() }.id(connection).await
     }

@@ -2,8 +2,7 @@
 //! same format as stock nodes use.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -76,11 +75,7 @@ pub fn save(path: &Path, remotes: &[Remote]) -> Result<(), RememberError> {
     // A write of `keep` may still be in progress, with the same temporary file.
     static WRITING: Mutex<()> = Mutex::new(());
     let _turn = WRITING.lock();
-    let aside = path.with_extension("json.new");
-    let mut file = File::create(&aside).map_err(failed)?;
-    file.write_all(&text).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(&aside, path).map_err(failed)
+    skep_host::replace_file(path, &text, 0o600).map_err(failed)
 }
 
 /// Writes the list whenever it changes, for as long as it is polled. Safe to drop: a write in

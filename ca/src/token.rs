@@ -63,8 +63,7 @@ impl RootDigest {
 impl fmt::Display for RootDigest {
     /// Formats the digest as `sha256:<hex>`, as SwarmKit stores it in the cluster object.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("sha256:")?;
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "sha256:{}", data_encoding::HEXLOWER.encode(&self.0))
     }
 }
 

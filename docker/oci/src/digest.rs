@@ -1,8 +1,7 @@
 //! Digests of the form `sha256:` and 64 digits.
 
-use std::fmt::Write as _;
-
 use aws_lc_rs::digest::{Context, SHA256};
+use data_encoding::HEXLOWER;
 
 const PREFIX: &str = "sha256:";
 
@@ -42,11 +41,7 @@ impl Hasher {
 
     /// Returns the digest of all the content that was added.
     pub fn finish(self) -> String {
-        let mut digest = PREFIX.to_owned();
-        for byte in self.0.finish().as_ref() {
-            let _ = write!(digest, "{byte:02x}");
-        }
-        digest
+        format!("{PREFIX}{}", HEXLOWER.encode(self.0.finish().as_ref()))
     }
 }
 

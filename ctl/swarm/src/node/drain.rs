@@ -91,7 +91,7 @@ impl Drain {
             let request =
                 MoveVolumesRequest { from_node_ids, dry_run: self.dry_run, ..Default::default() };
             let result = crate::volume::moves::run(&mut session, request, &self.wait).await;
-            moved = result.map_err(with_command_of_option)?;
+            moved = result.map_err(with_move_command)?;
         }
         let mut leaving = leaving_tasks(&session.connection, &nodes).await?;
         leaving.retain(|task| !task.volumes.iter().any(|volume| moved.contains(&volume.name)));
@@ -245,14 +245,14 @@ impl Activate {
     }
 }
 
-/// Adds a hint to a refused move whose message advises an option, because only `skep volume move`
-/// has that option.
-fn with_command_of_option(mut failure: Failure) -> Failure {
+/// Adds a hint to a refused move. The refusal may advise an option that only `skep volume move`
+/// has.
+fn with_move_command(mut failure: Failure) -> Failure {
     if let Failure::Call { status, hint, .. } = &mut failure
-        && status.message().contains(" --")
+        && status.code() == tonic::Code::FailedPrecondition
     {
         *hint = Some(format!(
-            "{}. That is an option of 'skep volume move': move this volume first, and then drain the node",
+            "{}. For more options, move this volume with 'skep volume move', and then drain the node",
             status.message()
         ));
     }

@@ -159,10 +159,8 @@ impl NodeFiles {
         let Some(record) = record else { return remove(&path, fs::remove_file(&path)) };
         let json =
             serde_json::to_string(record).map_err(|error| failed(&path, error.to_string()))?;
-        let new = path.with_extension("json.new");
-        self.write_line(new.clone(), &json)?;
-        let renamed = fs::rename(new, &path).and_then(|()| File::open(&self.state)?.sync_all());
-        renamed.map_err(|error| failed(&path, format!("cannot be written: {error}")))
+        skep_host::replace_file(&path, format!("{json}\n").as_bytes(), 0o600)
+            .map_err(|error| failed(&path, format!("cannot be written: {error}")))
     }
 
     fn address(&self) -> PathBuf {

@@ -23,12 +23,13 @@ if ! [ -d $data/mysql ]; then
   until $client -e 'do 0'; do sleep 0.2; done
 
   root=${MYSQL_ROOT_PASSWORD-} check=$(random)
+  password=$(printf '%s\n' "$MYSQL_PASSWORD" | sed "s/[\\\\']/\\\\&/g")
   [ -z "${MYSQL_RANDOM_ROOT_PASSWORD-}" ] || root=$(random)
   printf '[client]\nuser=healthcheck\npassword=%s\n' "$check" > $data/.my-healthcheck.cnf
   $client -e "drop user if exists root@'127.0.0.1', root@'::1';
     /*M! create user healthcheck@localhost identified by '$check' */;
     create user root@'%' identified by '$root'; grant all on *.* to root@'%' with grant option;
-    create database $MYSQL_DATABASE; create user $MYSQL_USER@'%' identified by '$MYSQL_PASSWORD';
+    create database $MYSQL_DATABASE; create user $MYSQL_USER@'%' identified by '$password';
     grant all on $MYSQL_DATABASE.* to $MYSQL_USER@'%'; alter user root@localhost identified by '$root'"
   for script in /docker-entrypoint-initdb.d/*.sql; do
     [ ! -e "$script" ] || MYSQL_PWD=$root $client "$MYSQL_DATABASE" < "$script"

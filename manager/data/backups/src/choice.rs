@@ -43,7 +43,8 @@ pub enum Cause {
 }
 
 impl Mix {
-    /// Why the backup of this volume is not restored, and what to add to `skep volume restore`.
+    /// Returns the error message that explains why this volume's backup is not restored, and which
+    /// option to add to `skep volume restore`.
     pub fn refusal(&self, name: &str) -> String {
         let saved = match self.cause {
             Cause::Oversized => "without",
@@ -76,7 +77,7 @@ impl Choice {
         self.sources.iter().find(|source| source.has(name, slot))
     }
 
-    /// The name of the dump that covers this data, if it has been made.
+    /// Returns the name of the dump that covers the data `name`, if that dump has a backup.
     pub fn dump_of(&self, name: &str) -> Option<&str> {
         let source = self.sources.iter().find(|source| is_dumped_by(source, name))?;
         // The dump is the first part of its run.
@@ -98,14 +99,14 @@ impl Choice {
         }
     }
 
-    /// The backup of the newest complete run that this swarm has made. If no run is complete, it is
-    /// the newest backup.
+    /// Returns the volume's backup from the newest complete run of this swarm. If no run is
+    /// complete, returns the newest backup.
     pub fn newest(&self, name: &str, slot: u64) -> Option<&Backup> {
         let of_slot = || self.of_volume(name).filter(|backup| backup.slot == slot);
         of_slot().find(|backup| !lacks_part(self, backup)).or_else(|| of_slot().next())
     }
 
-    /// The backup of a named volume that a request means.
+    /// Returns the backup that a restore request selects for the volume `name`.
     pub fn requested(&self, name: &str, request: &RestoreBackupsRequest) -> Result<Backup> {
         if !request.backup_id.is_empty() {
             let named = find(&self.catalog, &request.backup_id)?;

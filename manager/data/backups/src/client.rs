@@ -1,4 +1,4 @@
-//! What backups need from outside the store.
+//! The interfaces through which backups reach everything outside the store.
 
 use std::path::PathBuf;
 
@@ -39,7 +39,8 @@ pub trait Repositories: Send + Sync {
 /// The state of the swarm as a sealed backup file.
 #[async_trait::async_trait]
 pub trait SwarmState: Send + Sync {
-    /// The state with every write that was acknowledged before.
+    /// Returns the swarm's state, encrypted with `password`. It includes every write that was
+    /// acknowledged before the call.
     async fn seal(&self, password: &str) -> Result<Bytes, VolumeError>;
     /// Reads a file to its end.
     async fn verify(&self, file: Vec<u8>, password: &str) -> Result<(), VolumeError>;
@@ -47,7 +48,7 @@ pub trait SwarmState: Send + Sync {
 
 /// The program `restic` of this machine.
 pub struct StockRestic {
-    /// For its cache.
+    /// The folder for restic's cache.
     pub cache_folder: PathBuf,
 }
 

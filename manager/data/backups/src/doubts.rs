@@ -95,7 +95,7 @@ fn may_be_better(choice: &Choice, other: &Backup, chosen: &Backup) -> bool {
     if has_present_name(other) && !other.is_foreign {
         return false;
     }
-    // It has other data: that of another volume, or of an unrelated swarm.
+    // A backup of another volume, or of an unrelated swarm, has different data.
     if series(other) != series(chosen) || !is_of_same_cluster(other, chosen) {
         return false;
     }

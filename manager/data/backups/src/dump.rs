@@ -42,7 +42,7 @@ impl Runner {
 
 fn target(tables: &Tables, run: &BackupRun) -> Result<Target> {
     let is_meant = |task: &&Task| is_wanted(task) && is_running(task) && is_dumped_by(run, task);
-    // It may be restarting.
+    // The task may be restarting, so this counts as an interruption.
     let mut error = VolumeError::Interrupted(format!(
         "{} has no running task on {} for the command",
         run.service_name, run.hostname

@@ -1,4 +1,4 @@
-//! What a cleanup removes. Pure.
+//! Decides which backups a cleanup removes. This module does no I/O.
 //!
 //! A backup expires only if all of this holds:
 //!
@@ -22,14 +22,15 @@ use skep_volumes::Result;
 
 use crate::{retention, sources, stored_repository, swarm_name};
 
-/// Only backups that this swarm has made under its present name.
+/// The backups that a cleanup removes. Includes only those that this swarm made under its current
+/// name.
 pub struct Obsolete<'c> {
     pub expired: Vec<&'c Backup>,
     /// The snapshots of failed runs that a complete run has followed.
     pub incomplete: Vec<&'c Backup>,
 }
 
-/// How the backups of one volume and slot expire.
+/// The expiry rule for the backups of one volume and slot.
 struct Rule {
     keep: Retention,
     /// The stack that backs the volume up now.
@@ -86,7 +87,8 @@ fn spare_needed_runs(tables: &Tables, catalog: &Catalog, expired: &mut Vec<&Back
     expired.retain(|backup| !needed_runs.contains(&backup.run()));
 }
 
-/// The rule for each volume and slot that has a label, and for the state of the swarm.
+/// Returns the expiry rule for each volume and slot that has a backup label, and for the swarm's
+/// state.
 fn rules(tables: &Tables) -> Result<BTreeMap<(String, u64), Rule>> {
     let settings = stored_repository(tables)?.settings.unwrap_or_default();
     let mut rules = BTreeMap::new();

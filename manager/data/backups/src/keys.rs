@@ -15,7 +15,8 @@ use skep_volumes::{Result, VolumeError};
 use crate::{Backups, stored_repository, swarm_name};
 
 impl Backups {
-    /// The keys for a command to a node. That node is recorded first.
+    /// Returns the repository credentials to send to a node, after recording the node as a key
+    /// holder.
     pub(crate) async fn access_for_node(&self, node_id: &str) -> Result<ResticAccess> {
         let repository = self.record_holders(&[node_id.to_owned()]).await?;
         let lock_owner = swarm_name(&self.volumes.store.view())?;
@@ -78,13 +79,13 @@ fn manager_ids(tables: &Tables) -> Vec<String> {
     pairs.flatten().map(str::to_owned).collect()
 }
 
-/// The machines that run a manager, and so have the keys anyway.
+/// Returns the machines that run a manager, and therefore have the repository's keys anyway.
 pub fn machines_of_managers(tables: &Tables) -> impl Iterator<Item = &Node> {
     machines(tables).filter(|node| node.role() == NodeRole::Manager || is_managers_engine(node))
 }
 
-/// The holders of a repository that replaces `old`. Earlier ones count until both the password and
-/// the keys of the storage have changed.
+/// Returns the key holders of a repository that replaces `old`. Earlier holders count until both
+/// the password and the storage credentials have changed.
 pub fn holders_after(old: Option<&BackupRepository>, new: &ResticAccess) -> Option<KeyHolders> {
     let shares_keys = |old: &&BackupRepository| {
         let old = old.access.clone().unwrap_or_default();

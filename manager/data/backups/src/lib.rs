@@ -74,7 +74,8 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
+    /// Runs the leader's backup loop. Never returns. It is safe to drop the future, because the
+    /// next leader continues from the store.
     pub fn run(self, rng: StdRng) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             // Until then, the runs are those of the backup, and the swarm has its former name.
@@ -90,7 +91,7 @@ impl Backups {
         })
     }
 
-    /// The time in Unix seconds.
+    /// Returns the current time in Unix seconds.
     fn now(&self) -> i64 {
         unix_seconds(self.clock.now())
     }
@@ -104,7 +105,7 @@ fn stored_repository(tables: &Tables) -> Result<BackupRepository> {
     backups::repository(tables)?.ok_or(VolumeError::NoRepository)
 }
 
-/// The name of this swarm in repositories.
+/// Returns the name under which this swarm writes to repositories.
 fn swarm_name(tables: &Tables) -> Result<String> {
     Ok(backups::lineage(tables)?.into_iter().next().unwrap_or_default())
 }

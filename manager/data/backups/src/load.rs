@@ -15,7 +15,8 @@ use skep_volumes::{Result, VolumeError, refuse, users::User};
 
 use crate::{drill::container, sources, worker::Runner};
 
-/// The command that loads the dump. `load` replaces the shell command of the service's label.
+/// Builds the command that loads the dump. `load` overrides the shell command in the service's
+/// label.
 pub fn command(tables: &Tables, dump: &Backup, load: &str) -> Result<DrillCommand> {
     let sources = sources::all(tables);
     let source = sources.iter().find(|source| source.has(&dump.volume, dump.slot));
@@ -73,7 +74,7 @@ pub fn check_images(tables: &Tables, run: &BackupRun) -> Result<()> {
     Ok(())
 }
 
-/// Where the service mounts the volume that the dump fills.
+/// Returns the path at which the service mounts the volume that the dump is loaded into.
 fn loaded_path(user: &User, dump: &Backup) -> Result<String> {
     // With another mount, the loaded data could be in that one, and would be thrown away.
     let covered = user.selection().map(|selection| selection.dumped).unwrap_or_default();

@@ -30,7 +30,7 @@ use skep_volumes::anonymous;
 
 use crate::sources::{self, Source};
 
-/// Only so many slots of a service are searched for a volume.
+/// The maximum number of a service's slots that are searched for a volume.
 const SLOTS_MAX: usize = 100;
 
 /// Volumes with data, written host paths and anonymous volumes. `listed` has all volumes.
@@ -53,7 +53,7 @@ pub fn all(tables: &Tables, samples: &Samples, listed: &[LocalVolume]) -> Vec<Lo
     }
     let declared = machines(tables).flat_map(|node| anonymous::on_node(tables, samples, node));
     all.extend(declared.map(|data| of_anonymous(data.service, data.path)));
-    // Of the copies of one name, the worst one counts.
+    // If several copies have the same name, report the one with the worst backup coverage.
     all.sort_by(|one, other| (&one.name, one.coverage).cmp(&(&other.name, other.coverage)));
     all.dedup_by(|next, kept| next.name == kept.name);
     all

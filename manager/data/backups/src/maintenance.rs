@@ -158,7 +158,7 @@ pub fn record_damage(tx: &mut Tx, cause: &str) -> Result<()> {
     Ok(save(tx, &status)?)
 }
 
-/// The result of the last check.
+/// Returns the result of the last repository check.
 pub fn check_status(tables: &Tables) -> Result<BackupStatus> {
     let never_checked = || BackupStatus { kind: Kind::Check.into(), ..Default::default() };
     Ok(get(tables, &status_key(Kind::Check, "", 0))?.unwrap_or_else(never_checked))

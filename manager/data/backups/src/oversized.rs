@@ -54,7 +54,7 @@ fn adjust_for_pause(facts: &mut VolumeFacts) {
     }
 }
 
-/// The indexes of as many copies as fit together, the smallest first.
+/// Returns the indexes of as many copies as fit on the disk together, smallest first.
 fn fitting(copies: &[VolumeFacts]) -> Vec<usize> {
     let mut by_size = Vec::from_iter(copies.iter().enumerate());
     by_size.sort_by_key(|(_, facts)| (facts.size_bytes, facts.files));
@@ -70,7 +70,8 @@ fn fitting(copies: &[VolumeFacts]) -> Vec<usize> {
     indexes
 }
 
-/// What a run has not saved, why, and what to do; `None` if it has left nothing out.
+/// Returns a message that says which data a run left out, why, and what to do. Returns `None` if
+/// the run left nothing out.
 pub fn explanation(run: &BackupRun) -> Option<String> {
     if run.oversized.is_empty() {
         return None;

@@ -19,7 +19,7 @@ const HOUR: u64 = 3600;
 const CLEANUP_WAIT_SECONDS: u64 = 6 * HOUR;
 const CLEANUP_HOLD_SECONDS: u64 = 10 * 60;
 
-/// The numbers of the waiting runs that may start now.
+/// Returns the numbers of the waiting runs that may start now.
 pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
     let (mut started, mut waiting): (Vec<_>, Vec<_>) =
         open.iter().partition(|run| run.started_at > 0);
@@ -35,7 +35,7 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
         let is_locked = is_held || started.iter().any(|other| other.kind() == Kind::Cleanup);
         let rivals = || started.iter().filter(|other| holds_up(other, run, now));
         let may_start = match run.kind() {
-            // It fails at once.
+            // A run that has missed its start window is started so that it fails at once.
             _ if run.start_before > 0 && now > run.start_before => true,
             // A restore has cancelled the backups of its data, and waits for their end.
             Kind::Restore => {

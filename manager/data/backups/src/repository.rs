@@ -95,7 +95,7 @@ impl Backups {
         Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
     }
 
-    /// The repository without its secrets, and the results of its runs.
+    /// Returns the repository's settings without secrets, and the results of its runs.
     pub fn summary(&self) -> Result<RepositorySummary> {
         let mut summary = summary(&self.volumes.store.view())?;
         judge(&mut summary.statuses, self.now());
@@ -124,7 +124,7 @@ impl Backups {
         Ok(self.volumes.store.update(remove).await?)
     }
 
-    /// The backups in the repository, in the order in which a restore prefers them.
+    /// Lists the backups in the repository, in the order in which a restore prefers them.
     pub async fn list(
         &self,
         request: &ListBackupsRequest,
@@ -142,7 +142,7 @@ impl Backups {
         Ok(listed.take(LISTED_MAX).map(short).collect())
     }
 
-    /// The content of a dump, or of a swarm's state.
+    /// Streams the content of a dump, or of a backup of the swarm's state.
     pub async fn read(&self, id: &str) -> Result<BoxStream<'static, Result<ReadBackupResponse>>> {
         let catalog = self.catalog().await?;
         let backup = find(&catalog, id)?;
@@ -181,7 +181,8 @@ impl Backups {
         self.catalog_of(&self.repositories.snapshots(self.access()?).await?)
     }
 
-    /// The catalog, with marks on the foreign and the proven backups, and none on an accepted size.
+    /// Builds the catalog from snapshots. Marks foreign backups and those that a drill has proven,
+    /// and clears the shrink warning where the operator has accepted the size.
     pub(crate) fn catalog_of(&self, snapshots: &[Snapshot]) -> Result<Catalog> {
         let view = self.volumes.store.view();
         let mut catalog = Catalog::new(snapshots);
@@ -212,8 +213,9 @@ impl Backups {
         Ok(ResticProgress::decode_length_delimited(&*answer).is_ok_and(|all| all.is_on_same_disk))
     }
 
-    /// Why nodes cannot use the repository. A probe gives a node the keys, so only those with
-    /// labelled volumes are asked, and the machines of managers.
+    /// Probes the repository from nodes, and returns a message for each node that cannot use it. A
+    /// probe gives the node the keys, so only nodes with labelled volumes and the managers'
+    /// machines are probed.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
             let view = self.volumes.store.view();
@@ -243,7 +245,7 @@ impl Backups {
     }
 }
 
-/// The backup with this ID, of any swarm.
+/// Looks up a backup by its ID, regardless of which swarm made it.
 pub fn find<'c>(catalog: &'c Catalog, id: &str) -> Result<&'c Backup> {
     match catalog.find(id).filter(|_| id.len() >= SHORT_ID_DIGITS) {
         Some(backup) => Ok(backup),

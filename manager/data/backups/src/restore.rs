@@ -113,7 +113,7 @@ impl Runner {
     }
 }
 
-/// The node that the volumes of a restore leave, if they move.
+/// Returns the node that a restore moves the volumes away from, if it moves them.
 pub fn former_node(run: &BackupRun) -> Option<&str> {
     (!run.from_node_id.is_empty()).then_some(&run.from_node_id)
 }
@@ -134,8 +134,8 @@ pub fn is_from_lost_node(tables: &Tables, run: &BackupRun) -> bool {
     has_pin_to_move(tables, run) && is_down_or_removed(tables, &run.from_node_id)
 }
 
-/// The import that gives the volumes the downloaded data. It also moves their pins, unless the node
-/// of the pins cannot take part.
+/// Builds the import operation that fills the volumes with the downloaded data. The import also
+/// moves their pins, unless the pinned node is down or removed.
 pub fn import_of(tables: &Tables, run: &BackupRun) -> VolumeOperation {
     let moves = has_pin_to_move(tables, run) && !is_down_or_removed(tables, &run.from_node_id);
     let node_id = if moves { &run.from_node_id } else { &run.node_id };

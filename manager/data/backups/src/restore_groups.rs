@@ -1,5 +1,5 @@
-//! What a request to restore means: a backup for each volume or host path, in groups that must be
-//! on one node.
+//! Resolves a restore request to one backup for each volume or host path, in groups that must be on
+//! the same node.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ struct Lacking {
     host: Host,
 }
 
-/// The groups of the volumes that the request names, by their nodes.
+/// Selects a backup for each volume that the request names, and groups the volumes by node.
 pub fn named(
     tables: &Tables,
     choice: &Choice,
@@ -59,9 +59,12 @@ pub fn named(
         let volume = RunVolume { name, slot: backup.slot, backup: Some(backup) };
         groups.entry(node_id).or_insert(Group { host, volumes: Vec::new() }).volumes.push(volume);
     }
+
     if request.new_name.is_empty() {
         groups.values_mut().for_each(|group| add_paths(tables, choice, group, request));
     }
+
+    // Unless the request allows it, a restore in place must not mix data of different runs.
     let chosen = Vec::from_iter(groups.values().flat_map(|group| &group.volumes));
     if request.new_name.is_empty() && !request.may_mix {
         plan.warnings.extend(check_mix(tables, choice, &chosen)?);
@@ -133,7 +136,8 @@ fn check_mix(tables: &Tables, choice: &Choice, chosen: &[&RunVolume]) -> Result<
     Ok(warning)
 }
 
-/// The name that gets the data. A host path is restored only to another path.
+/// Returns the name of the volume or host path to restore into. A host path can only be restored to
+/// a path, not to a volume.
 fn restored_name(saved: &str, new: &str) -> Result<String> {
     if !data_names::is_valid(saved) {
         return refuse(format!(
@@ -161,7 +165,7 @@ pub fn requested_node(request: &RestoreBackupsRequest) -> Option<&str> {
     (!request.node_id.is_empty()).then_some(&request.node_id)
 }
 
-/// The node whose copy of a volume the backup of a slot replaces.
+/// Returns the node whose copy of the volume is replaced by the backup of this slot.
 fn replaced_copy(
     tables: &Tables,
     name: &str,
@@ -178,8 +182,9 @@ fn replaced_copy(
     users::only_host(name, hosts)
 }
 
-/// The node on which a task has this path. A restore under another path moves no task, so it takes
-/// that node only if it can.
+/// Returns the node on which to restore a host path: normally that of the task that uses the path.
+/// A restore to a new path moves no task, so it uses the task's node only if no node was requested
+/// and that node is available.
 fn host_of_path(
     tables: &Tables,
     choice: &Choice,
@@ -202,7 +207,8 @@ pub fn skip(plan: &mut BackupRuns, names: Vec<String>, error: &VolumeError) {
 }
 
 impl Backups {
-    /// The groups of the pinned volumes and saved host paths that lack their data or their node.
+    /// Returns restore groups for the pinned volumes and backed-up host paths whose data or node is
+    /// missing.
     pub(crate) async fn lacking(
         &self,
         choice: &Choice,
@@ -211,6 +217,7 @@ impl Backups {
     ) -> Vec<Group> {
         let mut lacking = lacking_volumes(&self.volumes.store.view(), plan);
         lacking.extend(self.lacking_paths(choice, plan).await);
+
         let view = self.volumes.store.view();
         let mut groups: BTreeMap<(String, Vec<String>), Group> = BTreeMap::new();
         for Lacking { name, slot, host } in lacking {
@@ -242,6 +249,7 @@ impl Backups {
                 }
             }
         }
+
         let mut groups = Vec::from_iter(groups.into_values());
         if !request.may_mix {
             groups.retain_mut(|group| drop_mixed(&view, choice, group, plan));
@@ -271,8 +279,8 @@ impl Backups {
         lacking
     }
 
-    /// The state of a host path, and the mount points below it. Anything but a host path counts as
-    /// filled, and a path on a node that is away as missing.
+    /// Returns the state of a host path and the mount points below it. A name that is not a host
+    /// path counts as filled, and a path on a node that is not ready counts as missing.
     pub(crate) async fn find_path(
         &self,
         name: &str,
@@ -311,7 +319,8 @@ fn lacking_volumes(tables: &Tables, plan: &mut BackupRuns) -> Vec<Lacking> {
     lacking
 }
 
-/// The same list for all data that must be on one node: its volumes, or else its services.
+/// Returns a key shared by all data that must be on one node: the names of its volumes, or else
+/// those of its services.
 fn companions(tables: &Tables, name: &str, node_id: &str) -> Vec<String> {
     let names = [name.to_owned()];
     let mut volumes = with_companions(tables, &names, node_id);
@@ -322,7 +331,7 @@ fn companions(tables: &Tables, name: &str, node_id: &str) -> Vec<String> {
     volumes
 }
 
-/// The advice for data that no backup of files has; `None` if no task needs it.
+/// Returns advice for missing data that has no file backup, or `None` if no task needs the data.
 fn without_files(tables: &Tables, name: &str, host: &Host, dump: Option<&str>) -> Option<String> {
     let start_empty = match (data_names::is_volume(name), is_down_or_removed(tables, &host.id)) {
         (true, true) => format!(

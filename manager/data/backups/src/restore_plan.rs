@@ -101,7 +101,8 @@ impl Backups {
         Ok(plan)
     }
 
-    /// The run for the first node that passes the checks, and if possible has room.
+    /// Plans the restore on the first candidate node that passes the checks, preferring one with
+    /// enough free space.
     async fn place(
         &self,
         group: &Group,
@@ -150,8 +151,9 @@ impl Backups {
         refuse(Vec::from_iter(reasons).join(". Also: "))
     }
 
-    /// The requested node or that of the pins. Otherwise the nodes by their free space, after one
-    /// that has the host name of the lost node, or of the one that made the backup.
+    /// Returns the nodes to try for a restore: the requested node or the pinned node, if there is
+    /// one. Otherwise nodes are ordered by free space, but a node comes first if it has the host
+    /// name of the lost node or of the node that made the backup.
     fn candidates(
         &self,
         group: &Group,
@@ -164,6 +166,8 @@ impl Backups {
         if let Some(host) = host.filter(|host| !may_move && !is_down_or_removed(&view, &host.id)) {
             return vec![host.id.clone()];
         }
+
+        // Choose targets as for a move, counting the restores that are already planned.
         let as_move = |node_id: &str, volumes: &[RunVolume]| VolumeOperation {
             volumes: volumes.iter().map(|volume| volume.name.clone()).collect(),
             node_id: host.map(|host| host.id.clone()).unwrap_or_default(),
@@ -174,6 +178,8 @@ impl Backups {
         let planned = Vec::from_iter(planned.iter().map(|run| as_move(&run.node_id, &run.volumes)));
         let to = MoveVolumesRequest { to_node_id: request.node_id.clone(), ..Default::default() };
         let mut nodes = self.volumes.targets(&to, &as_move("", &group.volumes), &planned);
+
+        // A node with the former host name is probably the replacement of that node.
         let saved = group.volumes.iter().flat_map(|volume| &volume.backup);
         let mut former =
             host.iter().map(|host| &host.hostname).chain(saved.map(|backup| &backup.hostname));
@@ -289,7 +295,7 @@ fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
     other.map_or(Ok(()), |other| runs::busy_with(run, &other))
 }
 
-/// What the operator should know before a restore.
+/// Returns the warnings to show to the operator before a restore.
 fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     let BackupRun { from_hostname, hostname, .. } = run;

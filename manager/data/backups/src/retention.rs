@@ -9,13 +9,14 @@ use skep_proto::skep::Backup;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-/// How long the backup before a much smaller one is kept at least, from the time of the small one.
+/// The minimum time to keep the backup that precedes a much smaller one, counted from the time of
+/// the smaller one.
 const SHRUNK_SECONDS: i64 = 30 * DAY;
 /// Below these sizes, a change by half, or to a tenth, says nothing.
 const HALVED_BYTES_MIN: u64 = 1 << 20;
 const DECIMATED_BYTES_MIN: u64 = 1 << 10;
 
-/// The size of the last good backup, if the new one is much smaller.
+/// Returns the size of the last good backup if `new` is much smaller than it.
 pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
     // The size of a dump cannot be compared with that of the files.
     if previous.kind != new.kind {
@@ -30,7 +31,8 @@ pub fn shrunk_from(previous: &Backup, new: &Backup) -> Option<u64> {
     if is_emptied || is_below_half || is_below_tenth { Some(good) } else { None }
 }
 
-/// The backups of one series that are not kept. The newest is first in `series`, and always kept.
+/// Returns the backups of a series that the retention does not keep. `series` begins with the
+/// newest backup, which is always kept.
 pub fn not_kept<'b>(series: &[&'b Backup], keep: Retention, now: i64) -> Vec<&'b Backup> {
     // While the newest backups are much smaller, they must not take the place of the good ones.
     // So the retention applies to each of the two groups by itself.
@@ -105,7 +107,8 @@ mod tests {
     /// Monday, 2024-01-01.
     const START: i64 = 1_704_067_200;
 
-    /// The days that are left after a backup and a cleanup on each of these days.
+    /// Simulates a backup and a cleanup on each of `days` days, and returns the days whose backups
+    /// remain.
     fn left(days: i64, keep: &str, shrunk: std::ops::Range<i64>) -> Vec<i64> {
         let mut all: Vec<Backup> = Vec::new();
         for day in 0..days {

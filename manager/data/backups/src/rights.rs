@@ -26,8 +26,8 @@ impl Backups {
         Ok(self.volumes.store.update(cancel).await?)
     }
 
-    /// The catalog with only the backups that the caller may use. To a user, the others do not
-    /// exist.
+    /// Returns the catalog with only the backups that the caller may use. To the caller, the others
+    /// appear not to exist.
     pub(crate) async fn catalog_for(&self, rights: Option<&dyn Rights>) -> Result<Catalog> {
         let Some(rights) = rights else { return self.catalog().await };
         self.repository()?;

@@ -27,9 +27,10 @@ use crate::{
     schedule::{overdue_after, status_keys},
 };
 
-/// For this long after its end, a command may still be following a run, so it is kept.
+/// The minimum time to keep the record of an ended run, because a command may still be following
+/// the run.
 const FOLLOWED_SECONDS: i64 = 600;
-/// How long a run may take. That is enough for a terabyte at 50 Mbit/s.
+/// The timeout of a run. It is enough for a terabyte at 50 Mbit/s.
 const TIMEOUT_SECONDS: i64 = 48 * 3600;
 const SWARM_TIMEOUT_SECONDS: i64 = 3600;
 
@@ -54,13 +55,13 @@ pub fn overlap(run: &BackupRun, other: &BackupRun) -> bool {
     shares_node && run.volumes.iter().any(|volume| other.concerns(&volume.name))
 }
 
-/// The refusal of a request that this run is in the way of.
+/// Returns the error for a request that conflicts with this unfinished run.
 pub fn busy<T>(run: &BackupRun) -> Result<T> {
     refuse(format!("{} has not ended; wait, or run 'skep backup cancel'", run.title()))
 }
 
-/// The same for a run that overlaps with `other`. It names only the volumes of both, because the
-/// caller may not see the others.
+/// Returns the error for a `run` that overlaps with the unfinished run `other`. The message names
+/// only the volumes that they share, because the caller may not be allowed to see the others.
 pub fn busy_with<T>(run: &BackupRun, other: &BackupRun) -> Result<T> {
     let mut shown = other.clone();
     shown.volumes.retain(|volume| run.concerns(&volume.name));
@@ -102,6 +103,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
         Err(VolumeError::Cancelled) => Phase::Cancelled,
         Err(_) => Phase::Failed,
     });
+
     if let Err(error) = result {
         run.message = error.to_string();
         if let VolumeError::Backup(failure, _) = error {
@@ -116,6 +118,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
             Err(error) => format!("the result of the last check is unknown: {error}"),
         };
     }
+
     if run.kind() == Kind::Drill {
         drill::record(tx, run)?;
     }
@@ -130,6 +133,8 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     if (run.kind(), run.phase()) == (Kind::Restore, Phase::Done) {
         run.volumes.iter().try_for_each(|volume| record_restore(tx, volume))?;
     }
+
+    // Trim the history, but keep runs that a command may still be following.
     let ended = beyond_history::<BackupRun>(tx);
     for old in ended.filter(|old| now - old.ended_at >= FOLLOWED_SECONDS).take(KEPT_MAX) {
         delete::<BackupRun>(tx, &old.key())?;
@@ -177,7 +182,8 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     }
 }
 
-/// When the data of the last backup was read; `None` without one, and for other work.
+/// Returns when the data of the last backup was read. Returns `None` if there is no backup, or if
+/// the status is for another kind of run.
 pub fn data_time(status: &BackupStatus) -> Option<i64> {
     Some(status.last.as_ref().filter(|_| status.kind() != Kind::Drill)?.created_at)
 }

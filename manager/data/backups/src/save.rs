@@ -75,10 +75,12 @@ impl Runner {
             check_idle(&self.store().view(), &name)
                 .map_err(|error| VolumeError::Interrupted(error.to_string()))?;
         }
+
         self.probe().await?;
         if matches!(self.run.mode(), Mode::Stop | Mode::Pause) {
             self.leave_out_oversized().await?;
         }
+
         let transfer_id = self.new_id();
         let writer = self.writer;
         match self.run.mode() {
@@ -146,8 +148,8 @@ impl Runner {
         .await
     }
 
-    /// The node pauses the tasks and resumes them by itself, so no failure of the leader can leave
-    /// them paused.
+    /// Tells the node to copy the volumes while their tasks are paused. The node pauses and resumes
+    /// the tasks by itself, so a leader failure cannot leave them paused.
     async fn copy_paused(&mut self) -> Result<()> {
         let (writer, began, names) = (self.writer, self.backups.now(), self.run.names());
         let command = VolumeCommand {
@@ -174,11 +176,13 @@ impl Runner {
 
     async fn upload(&mut self) -> Result<()> {
         self.await_cleanup().await;
+
         for index in 0..self.run.volumes.len() {
             let mut backup = self.run.volumes[index].backup.clone().unwrap_or_default();
             if !backup.id.is_empty() {
                 continue;
             }
+
             let attempt = self.new_id();
             let previous = self.previous(&backup).await?;
             let save = ResticCommand {
@@ -188,17 +192,21 @@ impl Runner {
                 ..Default::default()
             };
             let mut command = self.command(Action::Save, &backup.volume, save).await?;
+
+            // If no copy was made, restic reads the live volume, whose data mark must match.
             let has_copy = matches!(self.run.mode(), Mode::Stop | Mode::Pause);
             if !has_copy && backup.kind() == backup::Kind::Files {
                 command.transfer_id = 0;
                 command.expected_mark = self.confirmed_mark(&backup.volume).await?;
             }
+
             let began = Instant::now();
             let saved = self.transfer(command).await?;
             let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(0);
             if saved.snapshot_id.is_empty() {
                 return refuse(format!("node {} has saved no snapshot", self.run.hostname));
             }
+
             backup.id = saved.snapshot_id;
             backup.size_bytes = saved.total_bytes;
             backup.files = saved.files;
@@ -210,6 +218,7 @@ impl Runner {
             })
             .await?;
         }
+
         self.write(|tx, run| {
             let pause_millis = if run.mode() == Mode::Pause { run.downtime_millis } else { 0 };
             let mut backups = run.volumes.iter().filter_map(|volume| volume.backup.clone());
@@ -254,7 +263,7 @@ impl Runner {
         .await
     }
 
-    /// The last backup of the same volume and kind, or an empty one.
+    /// Returns the last backup of the same volume and kind, or an empty `Backup` if there is none.
     async fn previous(&self, backup: &Backup) -> Result<Backup> {
         // A damaged status is replaced by one with a failure and without a backup.
         let status = readable_status(&self.store().view(), backup);

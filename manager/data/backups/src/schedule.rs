@@ -39,7 +39,8 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// How long after a due time a backup may still stop tasks. The schedule names a quiet time.
+/// How long after its due time a backup may still stop tasks. The operator has scheduled it for a
+/// quiet time, so it must not stop them much later.
 const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
 /// After a change of its schedule, a backup is not overdue until this long after its next due time.
 const CHANGE_DELAY_SECONDS: i64 = 3600;
@@ -49,7 +50,7 @@ const RETRY_SECONDS_MAX: i64 = 6 * 3600;
 /// A run, and when it is due.
 pub struct Plan {
     pub run: BackupRun,
-    /// Empty if it runs only on request.
+    /// The schedule of the run. Empty if the run starts only on request.
     pub schedule: String,
 }
 
@@ -198,7 +199,7 @@ fn plans(tables: &Tables) -> Result<Vec<Plan>> {
     Ok(all.map(|(run, schedule)| Plan { run, schedule }).chain(drills).collect())
 }
 
-/// The keys of the statuses that get the result of a run.
+/// Returns the keys of the statuses that record the result of a run.
 pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
     match run.kind() {
         Kind::Restore => Vec::new(),
@@ -215,7 +216,7 @@ fn is_being_restored(open: &[BackupRun], plan: &Plan) -> bool {
     open.iter().any(|other| other.kind() == Kind::Restore && runs::overlap(&plan.run, other))
 }
 
-/// The statuses of a plan that change or are due, and whether each is due.
+/// Returns the statuses of a plan that have changed or are due, each with whether it is due.
 fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> {
     let run = &plan.run;
     let mut changes = Vec::new();
@@ -262,7 +263,8 @@ fn users_digest(tables: &Tables) -> u64 {
     list_readable::<User>(tables, &[]).map(hash).fold(0, u64::wrapping_add)
 }
 
-/// The status that replaces a damaged one. Its run is retried, and until then the worst is assumed.
+/// Builds the status that replaces a damaged one. The run is retried, and counts as failed until
+/// then.
 fn replacement(kind: Kind, error: &ReadError) -> BackupStatus {
     let error = format!("the last result is unknown, because {error}");
     BackupStatus { error, failures: 1, is_damaged: kind == Kind::Check, ..Default::default() }
@@ -312,12 +314,12 @@ fn overdue_after_change(status: &BackupStatus, schedule: &Schedule, now: i64) ->
     by_age.max(schedule.next(now).unwrap_or(0).saturating_add(CHANGE_DELAY_SECONDS))
 }
 
-/// The seconds until a failed run is retried: 5, 20, 80 and 320 minutes, then 6 hours.
+/// Returns the seconds until a failed run is retried: 5, 20, 80 and 320 minutes, then 6 hours.
 fn retry_delay(failures: u32) -> i64 {
     (FIRST_RETRY_SECONDS * 4_i64.pow(failures.clamp(1, 8) - 1)).min(RETRY_SECONDS_MAX)
 }
 
-/// The second due time after this one.
+/// Returns the second due time after `time`, or 0 if there is none.
 pub fn overdue_after(schedule: &Schedule, time: i64) -> i64 {
     schedule.next(time).and_then(|first| schedule.next(first)).unwrap_or(0)
 }
@@ -387,7 +389,7 @@ mod tests {
 
     const HOUR: i64 = 3600;
 
-    /// The minutes at which a daily run at 03:00 is due, if the leader looks at these minutes.
+    /// Returns the minutes at which a daily run at 03:00 is due, if the leader checks at `minutes`.
     fn due(mode: Mode, fails: bool, minutes: impl Iterator<Item = i64>) -> Vec<i64> {
         let run = BackupRun { mode: mode.into(), ..Default::default() };
         let plan = Plan { run, schedule: "0 3 * * *".into() };

@@ -50,7 +50,7 @@ impl Source {
         self.run.volumes.iter().any(|volume| volume.name == name && volume.slot == slot)
     }
 
-    /// Those of its volumes that are saved as files.
+    /// Returns the volumes that are backed up as files, which excludes the dump.
     pub fn files(&self) -> &[RunVolume] {
         &self.run.volumes[usize::from(self.run.mode() == Mode::Command)..]
     }
@@ -125,7 +125,8 @@ pub fn all(tables: &Tables) -> Vec<Source> {
     sources
 }
 
-/// The stack of the service that makes a backup; empty if it has none, or is gone.
+/// Returns the stack of the service that makes a backup. It is empty if the service has no stack or
+/// no longer exists.
 pub fn stack<'t>(tables: &'t Tables, service_name: &str) -> &'t str {
     containers::service(tables, service_name).and_then(labels::stack).unwrap_or_default()
 }
@@ -218,8 +219,8 @@ fn remove_nested_paths(files: &mut Vec<RunVolume>) {
     });
 }
 
-/// The source of a task; `None` if it has never had a node. With an unreadable pin it still has
-/// one, so that its run fails with that error.
+/// Returns the backup source of a task, or `None` if the task has never had a node. A task with an
+/// unreadable pin still gets a source, so that its run fails with that error.
 fn of_user(tables: &Tables, user: User, policy: &BackupPolicy) -> Option<Source> {
     let selection = user.selection()?;
     let is_stopped = user.service.spec.as_ref().and_then(replicas) == Some(0);

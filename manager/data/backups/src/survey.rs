@@ -15,7 +15,7 @@ use skep_volumes::Result;
 
 use crate::{Backups, runs, sources, swarm_name, writers};
 
-/// What the repository has.
+/// The contents of the repository.
 pub struct Survey {
     pub snapshots: Vec<Snapshot>,
     pub catalog: Catalog,
@@ -51,10 +51,13 @@ fn record_loss(tx: &mut Tx, seen: &BackupStatus, catalog: &Catalog) -> Result<Op
         return Ok(None);
     };
     let Some(gone) = status.last.take() else { return Ok(None) };
+
     if status.kind() == Kind::Drill {
         save(tx, &status)?;
         return Ok(None);
     }
+
+    // Fall back to the newest remaining backup of the same volume, slot and stack.
     let swarms = lineage(tx)?;
     let stack = sources::stack(tx, &gone.service_name);
     let is_earlier = |backup: &&Backup| {
@@ -62,6 +65,8 @@ fn record_loss(tx: &mut Tx, seen: &BackupStatus, catalog: &Catalog) -> Result<Op
             && catalog.is_of_stack(backup, stack)
     };
     runs::replace_last(&mut status, catalog.of_lineage(&swarms).find(is_earlier).cloned());
+
+    // The loss counts as a failure only for scheduled backups.
     let loss = (!status.schedule.is_empty()).then(|| {
         format!(
             "backup {} is gone from the repository, but was the last one of {}",

@@ -31,7 +31,7 @@ use tracing::{debug, info, warn};
 use crate::{Backups, queue, runs};
 
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
-/// How often a run begins its copy or its download.
+/// The maximum number of attempts at a run's copy or download.
 const ATTEMPTS_MAX: u32 = 3;
 /// A node reports its progress every 10 s at least.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -47,10 +47,13 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
     let writer = rng.random();
     let mut workers = Workers::new(Activity::BackupRuns, BACKOFF);
     let mut attempts = Attempts::new(Activity::BackupRuns, "the queue".to_owned());
+
     loop {
         let (view, mut changes) = store.watch(Selector::any([select::<BackupRun>(&[""; 0])]));
         let open = open_runs(&view);
         drop(view);
+
+        // Start the waiting runs whose turn has come.
         let is_idle = open.is_empty();
         let has_turn = !queue::startable(&open, backups.now()).is_empty();
         if has_turn && let Err(error) = store.update(runs::start).await {
@@ -58,6 +61,8 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
         } else {
             attempts.succeeded();
         }
+
+        // Give each started or cancelled run a worker.
         for run in open.into_iter().filter(|run| run.started_at > 0 || run.is_cancelled) {
             if !workers.contains(&run.number) {
                 workers.wake(run.number, |_| {
@@ -74,6 +79,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
                 });
             }
         }
+
         tokio::select! {
             _ = changes.next() => {}
             _ = workers.next_ended() => {}

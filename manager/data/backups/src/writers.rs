@@ -42,7 +42,7 @@ pub fn mark_foreign(tables: &Tables, catalog: &mut Catalog) -> Result<()> {
     Ok(())
 }
 
-/// The foreign backups under this name that the operator has not accepted.
+/// Returns the foreign backups under the swarm name `swarm` that the operator has not accepted.
 pub fn unaccepted<'c>(
     tables: &Tables,
     swarm: &str,

@@ -62,7 +62,8 @@ impl Images {
         Ok(Some(tag(&record.snapshot_id)))
     }
 
-    /// The links keep the files while restic reads them.
+    /// Saves the blobs in a restic snapshot. Hard links in a temporary folder keep the files in
+    /// existence while restic reads them.
     async fn save(
         &self,
         restic: &Restic,
@@ -142,8 +143,8 @@ impl Images {
     }
 }
 
-/// The IDs of this host's snapshots of images that are no longer needed once the `forgotten`
-/// snapshots are gone.
+/// Returns the IDs of this host's image snapshots that are no longer needed once the `forgotten`
+/// snapshots are removed.
 pub fn obsolete(
     tables: &Tables,
     snapshots: &[Snapshot],

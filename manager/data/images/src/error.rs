@@ -11,7 +11,7 @@ use tonic::Status;
 
 pub type Result<T> = std::result::Result<T, ImageError>;
 
-/// Why work with images fails.
+/// The error of an operation on images.
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
     /// The request is wrong.

@@ -15,7 +15,7 @@ use crate::{
     files::Key,
 };
 
-/// How long a manager may take to begin with a blob.
+/// The timeout for another manager to start sending a blob.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Images {
@@ -64,7 +64,8 @@ impl Images {
         Err(ImageError::Missing(digest.to_owned()))
     }
 
-    /// The blobs that this manager lacks. A file of another size is damaged, and is removed.
+    /// Returns the digests of the blobs that this manager lacks. A damaged file of the wrong size
+    /// is removed.
     pub(crate) async fn lacking(&self, stack: &str, blobs: Vec<Blob>) -> Result<Vec<String>> {
         let stack = stack.to_owned();
         self.on_disk(move |files| {

@@ -25,7 +25,7 @@ use twox_hash::XxHash3_64;
 
 use crate::error::{ImageError, Result};
 
-/// How long a file stays that no image names: an upload may be slow, or be repeated.
+/// How long to keep a file that no image refers to. An upload may be slow, or be retried.
 pub const LEASE: Duration = Duration::from_secs(6 * 3600);
 /// A file counts as at least this, so that the quota also limits their number.
 pub const FILE_BYTES_MIN: u64 = 128 << 10;
@@ -92,7 +92,8 @@ impl Files {
         fs::metadata(self.path(key)).ok().map(|found| found.len())
     }
 
-    /// Like [`size`](Self::size), and keeps the file for the time of a lease.
+    /// Returns the file's size like [`size`](Self::size), and leases the file so that it is not
+    /// removed.
     pub fn lease(&self, key: &Key, now: Instant) -> Result<Option<u64>> {
         self.with_leases(now, |leases| {
             Ok(self.size(key).inspect(|_| {
@@ -134,7 +135,7 @@ impl Files {
         Ok(())
     }
 
-    /// The sizes of the files that are being written.
+    /// Returns the sizes of the files that are still being written.
     pub fn unfinished(&self) -> Result<Vec<u64>> {
         let found = entries(&self.temporary())?.into_iter().flat_map(|file| file.metadata());
         Ok(found.filter(fs::Metadata::is_file).map(|found| found.len()).collect())
@@ -224,7 +225,8 @@ impl Files {
         Ok(Reader { key: key.clone(), file, check: Some(check), size_bytes, position: 0 })
     }
 
-    /// The files of an earlier process get a lease, because its uploads may be continued.
+    /// Runs `work` on the table of leases. On first use, all existing files get a lease, because
+    /// uploads to an earlier process may be resumed.
     fn with_leases<T>(
         &self,
         now: Instant,
@@ -256,7 +258,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The file, to read what has been written.
+    /// Reopens the file, to read what has been written so far.
     pub fn reopen(&self) -> Result<File> {
         Ok(self.file.reopen()?)
     }

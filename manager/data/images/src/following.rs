@@ -28,8 +28,8 @@ use crate::{
 /// Copies end if the upload needs longer for [`EARLY_COPY_BYTES_MIN`], because a fetch of the same
 /// layer from a quicker upload waits for them.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// So many pieces are kept as they came, which saves their compression. A copy that lags further
-/// reads the file.
+/// The number of recent pieces that are kept as received, which avoids compressing them again. A
+/// copy that lags further behind reads from the file.
 const RECENT_PIECES_MAX: usize = 32;
 
 /// The part of an upload that has arrived so far.
@@ -108,7 +108,7 @@ impl Images {
         Ok(())
     }
 
-    /// The content of a blob that is being uploaded here, as it arrives.
+    /// Streams the content of a blob as it is uploaded to this manager.
     pub(crate) fn arriving(&self, key: &Key) -> Option<Pieces> {
         let start = (self.clone(), self.0.uploading.watch(key)?, 0);
         let pieces = stream::try_unfold(start, |(images, mut arrived, position)| async move {
@@ -118,7 +118,7 @@ impl Images {
         Some(pieces.map_err(Status::from).boxed())
     }
 
-    /// The piece at this position, and the position after it.
+    /// Waits for the piece at `position`, and returns it with the position that follows it.
     async fn next_arrived(
         &self,
         arrived: &mut watch::Receiver<Arrived>,

@@ -54,9 +54,9 @@ pub struct ImagesConfig {
     pub clock: Clock,
     /// The other managers.
     pub peers: Arc<dyn Peers>,
-    /// For the files. It is created with the first one.
+    /// The folder for the blob files. It is created with the first file.
     pub folder: PathBuf,
-    /// For restic's cache.
+    /// The folder for restic's cache.
     pub restic_cache: PathBuf,
 }
 

@@ -10,8 +10,8 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// The images of all specs that run or can be rolled back to, from any registry. An unreadable
-/// record could name any image, so it is an error.
+/// Returns the images, from any registry, of all specs that are running or can be rolled back to.
+/// Fails on an unreadable record, because that could refer to any image.
 pub fn in_specs(tables: &Tables) -> Result<BTreeSet<String>, Refused> {
     let (mut images, mut stacks) = (in_use(tables), BTreeSet::new());
     let mut add = |spec: &ServiceSpec| images.extend(of_spec(spec).map(str::to_owned));
@@ -34,7 +34,7 @@ pub fn in_specs(tables: &Tables) -> Result<BTreeSet<String>, Refused> {
     Ok(images)
 }
 
-/// The images of the services, and of the tasks that have not ended.
+/// Returns the images of all services, and of the tasks that have not ended.
 pub fn in_use(tables: &Tables) -> BTreeSet<String> {
     let of_services = tables.all::<Service>().filter_map(|service| of_spec(service.spec.as_ref()?));
     let tasks = tables.all::<Task>().filter(|task| !has_ended(task));
@@ -48,7 +48,7 @@ pub fn includes(names: &BTreeSet<String>, image: &SwarmImage) -> bool {
     names.iter().any(|name| means(name, image))
 }
 
-/// The services that have the image in their spec.
+/// Returns the names of the services whose spec uses the image.
 pub fn services(tables: &Tables, image: &SwarmImage) -> Vec<String> {
     let has_it = |service: &Service| {
         service.spec.as_ref().and_then(of_spec).is_some_and(|name| means(name, image))
@@ -75,7 +75,7 @@ pub(crate) fn blobs(image: &SwarmImage) -> impl Iterator<Item = &Blob> {
     image.blobs.iter().chain(&image.manifests)
 }
 
-/// The distinct blobs of each stack.
+/// Returns the distinct blobs of the images, grouped by stack.
 pub(crate) fn blobs_by_stack(images: &[SwarmImage]) -> BTreeMap<String, Vec<Blob>> {
     let mut all: BTreeMap<&str, BTreeMap<&str, &Blob>> = BTreeMap::new();
     for image in images {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Images {
-    /// The content of a blob from an offset. A damaged file is removed, and fetched again.
+    /// Streams the content of a blob from `offset`. A damaged file is removed and fetched again.
     pub(crate) async fn read(&self, key: Key, offset: u64, compress: bool) -> Result<Pieces> {
         let reader = self.on_disk(move |files| files.read(&key)).await;
         let reader = reader.inspect_err(|_| self.0.files_changed.notify_one())?;

@@ -16,11 +16,12 @@ use crate::{
     named::blobs,
 };
 
-/// How long an image stays that nothing names: until its deployment, or until somebody has had
-/// time to use it.
+/// How long to keep an image that nothing refers to, so that there is time to deploy it or
+/// otherwise use it.
 const KEPT_FOR_DEPLOYMENT_SECONDS: i64 = 3600;
 const KEPT_SECONDS: i64 = 7 * 24 * 3600;
-/// With the longest namespace, the name stays within Docker's 255 characters.
+/// The maximum length of an image's name. Even with the longest namespace, the full name stays
+/// within Docker's limit of 255 characters.
 const NAME_BYTES_MAX: usize = 100;
 const TAG_BYTES_MAX: usize = 128;
 /// An image keeps its newest tags.

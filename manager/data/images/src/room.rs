@@ -12,7 +12,7 @@ use crate::{
     files::{FILE_BYTES_MIN, Files},
 };
 
-/// So much of the disk stays free, or a tenth of a small one.
+/// The disk space to keep free. On a small disk, a tenth of its size is kept free instead.
 const FREE_BYTES_MIN: u64 = 2 << 30;
 const NAMED_MAX: usize = 3;
 

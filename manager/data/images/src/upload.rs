@@ -31,7 +31,7 @@ pub(crate) const EARLY_COPY_BYTES_MIN: u64 = 4 << 20;
 const ASKED_MAX: usize = 2048;
 
 impl Images {
-    /// The blobs that this manager lacks. The others get a lease.
+    /// Returns which of the requested blobs this manager lacks, and leases the others.
     pub async fn missing(&self, request: ListMissingBlobsRequest) -> Result<Vec<String>> {
         if request.digests.len() > ASKED_MAX {
             return Err(ImageError::Invalid(format!("ask for at most {ASKED_MAX} blobs")));

@@ -44,7 +44,8 @@ impl<'a> AnonymousData<'a> {
         (is_needed && !is_in_spec).then_some(AnonymousData { service, task, path })
     }
 
-    /// The mount that was probably meant to have the data: the nearest one above it.
+    /// Returns the nearest persistent mount above the anonymous volume, which was probably meant to
+    /// hold the data.
     pub fn mount_above(&self) -> Option<&'a Mount> {
         let keeps_data = |mount: &&Mount| {
             matches!(mount.r#type(), Type::Volume | Type::Bind | Type::Cluster)
@@ -136,7 +137,7 @@ mod tests {
         vec![AnonymousVolume { task_id: "task".into(), path: "/db/data".into() }]
     }
 
-    /// With a task in this state that mounts the volume `data`.
+    /// Creates a swarm with a task in `state` that mounts the volume `data` at `target`.
     async fn swarm_with(target: &str, state: TaskState) -> Swarm {
         let swarm = Swarm::of(FakeNode { anonymous_volumes: found(), ..Default::default() }).await;
         let service = idle_service("db", "data", target);

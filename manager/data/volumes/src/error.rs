@@ -6,7 +6,7 @@ use skep_restic::ResticError;
 use skep_store::{By, StoreError, Tables, UpdateError};
 use tonic::Status;
 
-/// Why something was not done with a volume.
+/// The error of an operation on a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VolumeError {
     /// No node is known to have it.
@@ -15,7 +15,7 @@ pub enum VolumeError {
     /// Another attempt would end in the same way.
     #[error("{0}")]
     Refused(String),
-    /// Like `Refused`, and the cause has consequences for the backups.
+    /// A refusal like `Refused`, with a cause that affects how backups proceed.
     #[error("{1}")]
     Backup(BackupFailure, String),
     /// The user may not do this.
@@ -41,7 +41,7 @@ pub enum VolumeError {
 }
 
 impl VolumeError {
-    /// The error for a name that no local volume has.
+    /// Returns the error for a name that matches no local volume.
     pub(crate) fn not_found(tables: &Tables, name: &str, shown: String) -> VolumeError {
         if tables.find_one::<Volume>(By::Name(name.into())).is_none() {
             return VolumeError::NotFound(shown);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a node may be away before the work fails. That is enough for a reboot.
+/// How long a node may be unreachable before a run or an operation fails. This is enough for a
+/// reboot.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The interruptions in a row of a backup run, or of an operation on volumes.

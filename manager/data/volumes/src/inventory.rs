@@ -108,7 +108,7 @@ fn reported<'a>(
     })
 }
 
-/// The name and the node of each volume that is reported or in use.
+/// Returns the name and node of each volume that a node reports or a task uses.
 pub fn present(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
     let keys =
         reported(tables, samples).map(|(volume, node)| [volume.name.clone(), node.id.clone()]);

@@ -109,7 +109,8 @@ fn with_node(tables: &Tables, node_id: &str, kept: KeptData) -> KeptData {
     KeptData { node_id: node_id.to_owned(), hostname: hostname(tables, node_id).to_owned(), ..kept }
 }
 
-/// The given node, the volume's node if it keeps such data, or else the only node that does.
+/// Chooses the node whose kept data is restored: the requested node, or the volume's node if it has
+/// such data, or else the only node that does.
 fn choose_node(
     tables: &Tables,
     samples: &Samples,
@@ -139,7 +140,8 @@ fn choose_node(
     }
 }
 
-/// The import refuses this too, but cannot name the way to restore an old copy.
+/// Refuses if the volume is pinned on another node. The import checks this too, but its error
+/// cannot explain how to restore an old copy.
 fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     if !pins::is_pinned(tables, name) || pins::is_pinned_on(tables, name, node_id) {
         return Ok(());

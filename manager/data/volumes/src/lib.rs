@@ -74,7 +74,8 @@ pub struct Volumes {
 }
 
 impl Volumes {
-    /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
+    /// Runs the leader's volume loops. Never returns. It is safe to drop the future, because the
+    /// next leader continues from the store.
     pub fn run(self, rng: StdRng) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             identity::prepare(&self.store).await;

@@ -17,7 +17,8 @@ pub struct MountedNames {
 }
 
 impl MountedNames {
-    /// The previous spec of a service counts, because a rollback needs its volumes.
+    /// Collects the names of the volumes that services and live tasks mount. A service's previous
+    /// spec counts too, because a rollback needs its volumes.
     pub fn of(tables: &Tables) -> MountedNames {
         let mut names = MountedNames::default();
         for service in tables.all::<Service>() {

@@ -49,7 +49,7 @@ pub trait Nodes: Send + Sync {
 /// The answer of a node, whose errors name that node.
 pub type Answer = BoxStream<'static, Result<Bytes>>;
 
-/// The input of a command that takes none.
+/// Returns an empty stream, for a command that takes no input.
 pub fn no_input() -> Data {
     stream::empty().boxed()
 }
@@ -59,7 +59,7 @@ pub fn has_skepd(tables: &Tables, node_id: &str) -> bool {
     tables.get_text::<Node>(node_id).is_some_and(|node| partner_id(node).is_some())
 }
 
-/// Why a node reports no volumes, and what to do.
+/// Returns why a node reports no volumes and what to do, or `None` if it does report them.
 pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
     let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
     is_silent.then(|| {

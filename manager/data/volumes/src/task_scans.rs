@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Reading a task takes about 0.5 µs, so a loop uses half a percent of a core.
 const INTERVAL_PER_TASK: Duration = Duration::from_micros(100);
 
-/// The least time between two scans of this many tasks.
+/// Returns the minimum interval between two scans of this many tasks.
 pub fn interval_min(tasks: usize) -> Duration {
     INTERVAL_PER_TASK * u32::try_from(tasks).unwrap_or(u32::MAX)
 }

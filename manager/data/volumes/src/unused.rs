@@ -106,8 +106,8 @@ impl Candidate {
 }
 
 impl Volumes {
-    /// The unused volumes that have a pin, and their other copies. For a stack, also those that
-    /// only have its label.
+    /// Lists the unused volumes that have a pin, and their other copies. If `stack` is given, also
+    /// lists unused volumes that only have the stack's label.
     pub async fn unused(&self, stack: &str) -> Result<UnusedVolumes> {
         let wanted = stack.to_owned();
         let found = self.compute(move |tables| candidates(tables, &wanted)).await?;
@@ -141,8 +141,8 @@ fn candidates(tables: &Tables, stack: &str) -> Vec<Candidate> {
     found
 }
 
-/// The removed sticky services that have no pin apart from those of the `pruned` volumes. While a
-/// pin is left, the record of its slot leads a new service of that name to the data.
+/// Returns the removed sticky services that have no pins other than those of the `pruned` volumes.
+/// While a pin remains, its slot record leads a new service of the same name to the data.
 pub fn removed_services(tables: &Tables, pruned: &[UnusedVolume], stack: &str) -> Vec<String> {
     let pruned = BTreeSet::from_iter(pruned.iter().map(|volume| (&volume.name, &volume.node_id)));
     let (mut with_pins, mut with_pruned) = (BTreeSet::new(), BTreeSet::new());

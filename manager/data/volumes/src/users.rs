@@ -46,12 +46,12 @@ pub struct User {
     pub volumes: Vec<Mounted>,
     /// `None` if the task may get any node.
     pub node: Option<NodeId>,
-    /// How its data is saved; `None` if it is not.
+    /// The backup policy for this user's data, or `None` if it has no backups.
     pub policy: Option<Arc<BackupPolicy>>,
 }
 
 impl User {
-    /// The name of its service.
+    /// Returns the name of this user's service.
     pub fn name(&self) -> &str {
         names::service(&self.service)
     }
@@ -92,7 +92,7 @@ impl User {
     }
 }
 
-/// The users in all services.
+/// Returns the volume users of all services.
 pub fn all(tables: &Tables) -> Vec<User> {
     with_paths(tables, &[])
 }
@@ -102,7 +102,7 @@ fn with_paths(tables: &Tables, names: &[String]) -> Vec<User> {
     tables.all::<Service>().flat_map(|service| in_service(tables, service, names)).collect()
 }
 
-/// The users of some volumes or host paths on a node.
+/// Returns the users of the given volumes or host paths on a node.
 pub fn of_volumes(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
     let mut users = with_paths(tables, names);
     users.retain(|user| user.may_be_on(node_id) && names.iter().any(|name| user.mounts(name)));
@@ -122,7 +122,7 @@ pub fn with_groups(tables: &Tables, names: &[String], node_id: &str) -> Vec<User
     users
 }
 
-/// The users in one service.
+/// Returns the volume users of one service.
 pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
     in_service(tables, service, &[])
 }
@@ -161,13 +161,13 @@ fn in_service(tables: &Tables, service: &Arc<Service>, paths: &[String]) -> Vec<
     users
 }
 
-/// The names of the services, each once.
+/// Returns the distinct names of the users' services, sorted.
 pub fn service_names<'u>(users: impl IntoIterator<Item = &'u User>) -> Vec<String> {
     BTreeSet::from_iter(users.into_iter().map(|user| user.name().to_owned())).into_iter().collect()
 }
 
-/// The node that a request means: the given one, or else the only one on which the volume is
-/// pinned, used or present.
+/// Returns the node that a request refers to: the given one, or else the only one on which the
+/// volume is pinned, used or present.
 pub fn requested_node(tables: &Tables, name: &str, given_node_id: &str) -> Result<String> {
     if !is_valid_name(name) {
         return refuse(format!("{} is not a valid name of a volume", bare(name)));

@@ -34,8 +34,8 @@ const HARMLESS_PATHS: [&str; 4] = ["/etc/group", "/etc/localtime", "/etc/passwd"
 /// A shorter secret would hide ordinary words.
 const SECRET_CHARS_MIN: usize = 4;
 
-/// The newest backups of the task's data, apart from `left_out`. Those of its own source come
-/// first.
+/// Returns the newest backups of the data that the task mounts, except `left_out`. The backups of
+/// `source` come first.
 pub fn backups(
     choice: &Choice,
     source: &Source,
@@ -76,7 +76,8 @@ pub fn backups(
     Ok(backups)
 }
 
-/// The data of a source that is too large for a drill, and so gets an empty mount.
+/// Returns the names of the source's data that is too large for a drill. Such data gets an empty
+/// mount.
 pub fn oversized(choice: &Choice, source: &Source, free_bytes: u64) -> Vec<String> {
     let newest = |volume: &RunVolume| choice.newest(&volume.name, volume.slot);
     let partial = source.files().iter().filter_map(newest).find(|backup| backup.is_partial);
@@ -97,14 +98,15 @@ pub fn oversized(choice: &Choice, source: &Source, free_bytes: u64) -> Vec<Strin
     names
 }
 
-/// The newest backup of a volume, unless another stack has made it. A deployer must not read the
-/// backups of a removed stack that had a volume of this name.
+/// Returns the newest backup of a volume, unless another stack made it. A deployer must not read
+/// the backups of a removed stack that had a volume of the same name.
 fn newest_of_stack<'c>(choice: &'c Choice, volume: &RunVolume, stack: &str) -> Option<&'c Backup> {
     let newest = choice.newest(&volume.name, volume.slot);
     newest.filter(|backup| choice.catalog.is_of_stack(backup, stack))
 }
 
-/// The command for a drill, unless the service could fail for another reason than its backup.
+/// Builds the command for a drill. Refuses if the service could fail for a reason other than its
+/// backup, such as an unfinished update.
 pub fn command(
     tables: &Tables,
     user: &User,
@@ -182,7 +184,8 @@ fn has_neighbours(tables: &Tables, service: &Service) -> bool {
     others.any(|other| networks(other).any(|network| own.contains(&network)))
 }
 
-/// What the drill's container gets in place of a mount of the service. `None` leaves it out.
+/// Returns the mount that replaces a service's mount in the drill's container, or `None` to omit
+/// it.
 ///
 /// Data with a backup gets that backup. A read-only mount of files that no task writes stays.
 /// Anything else could lead to live data, and becomes an empty volume.
@@ -244,7 +247,7 @@ fn is_written(tables: &Tables, user: &User, name: &str) -> bool {
     })
 }
 
-/// The secrets and configs, at the paths that an engine gives them.
+/// Returns the container's secrets and configs as files, at the paths that an engine would use.
 fn files(tables: &Tables, container: &ContainerSpec) -> Result<Vec<DrillFile>> {
     let mut files = Vec::new();
     for reference in &container.secrets {

@@ -68,6 +68,7 @@ impl Backups {
     /// Starts drills now.
     pub async fn start_drills(&self, request: &StartDrillsRequest) -> Result<BackupRuns> {
         self.repository()?;
+
         let view = self.volumes.store.view();
         let sources = sources::all(&view);
         let mut plans = Vec::new();
@@ -82,6 +83,7 @@ impl Backups {
                 }
             }
         }
+
         if let Some(name) = unknown.first() {
             let what = if service(&view, name).is_some() { "service" } else { "service or volume" };
             return refuse(format!(
@@ -93,6 +95,8 @@ impl Backups {
             return refuse("no service has backups; give one the label skep.volume-backup");
         }
         drop(view);
+
+        // Options in the request override those of each planned drill.
         let given = request.options.clone().unwrap_or_default();
         for drill in plans.iter_mut().filter_map(|plan| plan.run.drill.as_mut()) {
             override_options(drill.options.get_or_insert_default(), &given);
@@ -153,7 +157,7 @@ impl Runner {
         if failure.is_empty() {
             return Ok(());
         }
-        // What the container lacks is no fault of the backup.
+        // Data was left out of the container, so the failure cannot be blamed on the backup.
         if !left_out.is_empty() {
             return refuse(format!("{without}, {failure}; free some space there"));
         }
@@ -161,7 +165,8 @@ impl Runner {
         Err(VolumeError::Backup(BackupFailure::Unusable, format!("on backup {id}, {failure}")))
     }
 
-    /// The free bytes of the node. It is asked only if the source has files beside a dump.
+    /// Returns the free bytes on the node if the source has both a dump and files. Otherwise
+    /// returns `u64::MAX` without asking the node.
     async fn room_beside_dump(&self, source: &Source) -> Result<u64> {
         match source.files().first() {
             Some(files) if source.run.mode() == Mode::Command => {
@@ -172,13 +177,14 @@ impl Runner {
         }
     }
 
-    /// The name of its transfer on the node. It must not end that of a backup or a move.
+    /// Returns the name of the drill's transfer on the node. The name is unique, so that the drill
+    /// does not abort the transfer of a backup or a move.
     pub(crate) fn drill_name(&self) -> String {
         format!("skep-drill-{}", self.run.number)
     }
 }
 
-/// The data that the drill is about, and the task that uses it.
+/// Returns the data that the drill tests, and the task that uses that data.
 fn subject<'s>(sources: &'s [Source], run: &BackupRun) -> Result<(&'s Source, &'s User)> {
     for source in sources.iter().filter(|source| source.run.volumes[0].slot == run.drill_slot()) {
         if let Some(user) = source.users.iter().find(|user| user.name() == run.service_name) {
@@ -188,7 +194,8 @@ fn subject<'s>(sources: &'s [Source], run: &BackupRun) -> Result<(&'s Source, &'
     refuse(format!("{} no longer has backups", run.service_name))
 }
 
-/// The backups that the drill judges. Those of other runs only complete the container's data.
+/// Returns the backups that the drill tests. Backups from other runs only complete the container's
+/// data.
 fn tried(run: &BackupRun) -> impl Iterator<Item = &Backup> {
     let backups = run.drill.as_ref().map_or(&[][..], |drill| &drill.backups);
     backups.iter().filter(|backup| backup.is_of_same_run(&backups[0]))

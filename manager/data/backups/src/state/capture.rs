@@ -36,7 +36,7 @@ pub struct Capture {
 }
 
 impl BackupSource {
-    /// The swarm with every write that was acknowledged before the call.
+    /// Captures the swarm's state, including every write that was acknowledged before the call.
     pub async fn capture(&self) -> Result<Capture, ReadError> {
         self.raft.read_barrier().await?;
         let created_at = unix_seconds(self.clock.now());

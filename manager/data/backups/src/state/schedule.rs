@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use super::{BackupOptions, BackupSource, Capture};
 
-/// How often the schedule looks whether a backup is due.
+/// The interval between checks for whether a backup is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause after a backup that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ pub struct ScheduleState {
 }
 
 impl ScheduleStatus {
-    /// The present state.
+    /// Returns the current state of the schedule.
     pub fn get(&self) -> ScheduleState {
         *self.0.lock()
     }
@@ -111,6 +111,7 @@ impl Schedule {
         status.update(|state| state.every = self.every);
         let mut written = None;
         let mut attempts = Attempts::new(Activity::Backup, String::new());
+
         loop {
             let is_retry = attempts.has_failed();
             let result = tokio::select! {
@@ -118,6 +119,7 @@ impl Schedule {
                 never = self.fail_while_slow(&mut attempts) => match never {},
                 () = shutdown.cancelled() => return,
             };
+
             let pause = match result {
                 Ok(()) => {
                     attempts.succeeded();
@@ -131,6 +133,7 @@ impl Schedule {
                     RETRY_PAUSE.min(self.every)
                 }
             };
+
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = shutdown.cancelled() => return,
@@ -249,8 +252,8 @@ impl Schedule {
         Ok(())
     }
 
-    /// The backups of this swarm that a schedule wrote until `now`, the oldest first. All others
-    /// are left alone.
+    /// Lists the backup files of this swarm that a schedule wrote up to `now`, oldest first. All
+    /// other files are ignored.
     fn files(&self, cluster: &str, now: SystemTime) -> anyhow::Result<Vec<BackupFile>> {
         let listed = || format!("cannot list {}", self.folder.display());
         let mut files = Vec::new();
@@ -259,7 +262,7 @@ impl Schedule {
             let Some(time) = time_in(&entry.file_name().to_string_lossy(), cluster) else {
                 continue;
             };
-            // It may just have been deleted.
+            // The file may just have been deleted.
             let Ok(found) = entry.metadata() else { continue };
             if found.is_file() && time <= now {
                 files.push(BackupFile { path: entry.path(), time, bytes: found.len() });
@@ -289,7 +292,7 @@ pub(super) fn name(cluster: &str, time: SystemTime) -> String {
     format!("{PREFIX}{cluster}-{time}{SUFFIX}")
 }
 
-/// The time in the name of a backup of this swarm.
+/// Parses the time from the file name of a backup of this swarm.
 fn time_in(name: &str, cluster: &str) -> Option<SystemTime> {
     let time = name.strip_prefix(PREFIX)?.strip_prefix(cluster)?.strip_prefix('-')?;
     let (day, clock) = time.strip_suffix(SUFFIX)?.split_once('T')?;

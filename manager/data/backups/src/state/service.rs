@@ -25,7 +25,7 @@ const BACKUPS_MAX: usize = 2;
 const PART_BYTES: usize = 256 * 1024;
 /// Parts that wait for the client.
 const PARTS_WAITING_MAX: usize = 4;
-/// How long a client may leave a part waiting before it gets no more.
+/// How long a client may take to read the next part of a backup before the stream is ended.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The service of one manager. Clones share the limit.

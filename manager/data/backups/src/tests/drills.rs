@@ -86,7 +86,9 @@ async fn the_container_gets_no_socket_and_nothing_that_a_task_writes() {
     swarm.nodes.disk("node1").paths.insert("/srv/shared".into(), true);
     pass(20).await;
     swarm.finish(Kind::Volumes).await;
+
     assert_eq!(swarm.drill("").await.phase(), RunPhase::Done);
+
     let mounts = swarm.nodes.drill.lock().0.container.clone().unwrap().mounts;
     let mounts =
         Vec::from_iter(mounts.iter().map(|mount| format!("{}>{}", mount.source, mount.target)));

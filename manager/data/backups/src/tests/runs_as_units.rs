@@ -1,4 +1,4 @@
-//! What one run has, and that no restore takes a part of it unless it is told to.
+//! Tests which data a run includes, and that a restore takes only part of a run only on request.
 
 use skep_proto::{skep::backup, swarmkit::mount::Type};
 

@@ -98,7 +98,8 @@ fn idle_pin(tables: &Tables, name: &str, node_id: &str) -> Result<VolumePin> {
     Ok(pin)
 }
 
-/// The operator must know whether tasks start with files or without any.
+/// Checks that `--empty` is given exactly if the volume has no files, so that the operator knows
+/// whether tasks will start with data.
 fn check_files(pin: &VolumePin, found: &FoundData, empty: bool) -> Result<()> {
     let VolumePin { name, hostname, .. } = pin;
     match (found.exists && !found.is_empty, empty) {

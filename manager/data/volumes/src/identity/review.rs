@@ -32,7 +32,7 @@ use crate::{Volumes, error::Result, operation::tasks_on};
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The interval while a task is about to create a volume, or waits for a confirmation.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long restored pins wait for the reports of all nodes, of which one may have newer data.
+/// How long restored pins wait for all nodes to report, because any node may have newer data.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The name and the node of a volume.
@@ -69,7 +69,8 @@ pub async fn run(volumes: &Volumes) {
     }
 }
 
-/// The pins that may be out of date, and the old copies without such a mark.
+/// Returns the copies to review: those whose pin may be out of date, and old copies that are not
+/// yet marked as old.
 fn due(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
     let mut due = BTreeSet::new();
     for pin in pins::readable(tables) {
@@ -106,7 +107,8 @@ fn reported<'s>(
     Some(report.volumes.iter().find(|volume| volume.name == name))
 }
 
-/// The mark that a copy has, and the one that it needs because the pinned data is newer.
+/// Returns the current mark of a copy and the mark that it needs, if the pinned data is newer than
+/// the copy.
 fn old_mark(
     tables: &Tables,
     samples: &Samples,
@@ -208,7 +210,8 @@ impl Review {
         workers.all(|node| samples.of_node(node).is_some_and(|report| report.volumes.is_some()))
     }
 
-    /// The other node with the highest generation of the data, if that is higher than the pin's.
+    /// Returns the other node with the highest generation of the data, and its mark, if that
+    /// generation is higher than the pin's.
     fn newest_copy(&self, pin: &VolumePin) -> Option<(String, DataMark)> {
         let (view, samples) = (self.volumes.store.view(), self.volumes.reports.samples());
         let data = pin.data.as_ref()?;
@@ -232,8 +235,9 @@ impl Review {
         self.volumes.update_data(pin, |_| data).await
     }
 
-    /// Only for a pin whose own node lacks the data. So a false report of another node cannot take
-    /// a volume and its tasks from a working swarm.
+    /// Moves the pin to the node with the newest copy. Call this only if the pinned node lacks the
+    /// data, so that a false report from another node cannot take over a working volume and its
+    /// tasks.
     async fn follow_newest_copy(&self, pin: &VolumePin) -> Result<()> {
         let Some((node_id, mark)) = self.newest_copy(pin) else { return Ok(()) };
         let names = std::slice::from_ref(&pin.name);
@@ -264,7 +268,7 @@ impl Review {
         Ok(())
     }
 
-    /// The next tick repeats it after a failure.
+    /// Marks this copy as old if the pinned data is newer. After a failure, the next tick retries.
     async fn mark_old_copy(&self) {
         let ([name, node_id], volumes) = (&self.key, &self.volumes);
         let marks = old_mark(&volumes.store.view(), &volumes.reports.samples(), name, node_id);

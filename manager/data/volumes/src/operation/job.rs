@@ -35,10 +35,11 @@ use super::{
 };
 use crate::{error::Result, plan};
 
-/// How long a job that has used up its time may take to stop.
+/// How long a job may take to stop after it has exceeded its time limit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The tasks of such jobs that the scheduler holds.
+/// Returns the tasks that the scheduler holds back because their job stops the users of a volume or
+/// makes a backup.
 pub fn waiting_tasks(tables: &Tables) -> BTreeSet<TaskId> {
     let has_label = |service: &Service| {
         [labels::STOP_VOLUME_USERS, labels::BACKUP].iter().any(|label| labels::has(service, label))
@@ -94,7 +95,8 @@ fn create_operation(tx: &mut Tx, id: TaskId) -> Result<()> {
     }
 }
 
-/// The volumes that other tasks may use, or else the first. The job's cache is not pinned.
+/// Returns the volumes in `names` that other tasks may use, or else only the first one. This keeps
+/// a job's cache volume from being pinned.
 fn shared(tables: &Tables, mut names: Vec<String>, node: NodeId) -> Vec<String> {
     let first = Vec::from_iter(names.first().cloned());
     names.retain(|name| {
@@ -163,7 +165,8 @@ pub fn fail_waiting_tasks(tx: &mut Tx, operation: &VolumeOperation, why: &str) -
     transitions::reject_tasks(tx, &waiting, why.to_owned())
 }
 
-/// The tasks of the operation's job that are for its node.
+/// Returns the live tasks of the operation's job that must run on the operation's node and satisfy
+/// `counts`.
 fn alive_tasks(
     tables: &Tables,
     operation: &VolumeOperation,

@@ -36,7 +36,8 @@ impl Runner {
         Ok(())
     }
 
-    /// The mark of the target's copy until the pin is there.
+    /// Returns the mark for the copy on the target. The copy counts as old until the pin has moved
+    /// there.
     pub(super) fn mark_of_copy(&self, name: &str) -> Result<Option<DataMark>> {
         let data =
             self.source_pin(name)?.and_then(|pin| pin.data).filter(|data| !data.id.is_empty());

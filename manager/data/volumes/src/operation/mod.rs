@@ -98,7 +98,7 @@ pub fn cancel(tx: &mut Tx, name: &str) -> Result<VolumeOperations> {
     Ok(VolumeOperations { operations })
 }
 
-/// The tasks of a node that mount one of these volumes, ended ones too.
+/// Returns the tasks on a node that mount any of these volumes, including ended tasks.
 pub fn tasks_on<'t>(
     tables: &'t Tables,
     names: &'t [String],

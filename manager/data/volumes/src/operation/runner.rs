@@ -38,10 +38,10 @@ const MAX_DOWNTIME_DEFAULT: Duration = Duration::from_secs(15 * 60);
 
 pub struct Runner {
     pub volumes: Volumes,
-    /// As it was written last.
+    /// The operation as it was last written to the store.
     pub operation: VolumeOperation,
     pub rng: StdRng,
-    /// How often the copy has begun.
+    /// The number of attempts at the copy so far.
     pub copies: u32,
 }
 
@@ -164,8 +164,8 @@ impl Runner {
         }
     }
 
-    /// The end of the allowed downtime. It counts from the stored stop, so that a change of leader
-    /// does not extend it.
+    /// Returns the deadline for the allowed downtime. It counts from the stored stop time, so that
+    /// a change of leader does not extend it.
     pub async fn deadline(&mut self) -> Result<Deadline> {
         self.write(|tx, operation| {
             let allowed = operation

@@ -27,9 +27,10 @@ use super::{
 };
 use crate::error::{Result, refuse};
 
-/// How long all tasks must have run, as in an update with the default monitor time.
+/// How long all tasks must keep running for the start to succeed. This equals the default monitor
+/// time of an update.
 const MONITOR_TIME: Duration = Duration::from_secs(5);
-/// How long a task may be without a node.
+/// How long a task may wait to be assigned to a node.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a task may take to pass its health check.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -84,7 +85,7 @@ fn has_tasks(tables: &Tables, operation: &VolumeOperation) -> bool {
     new_tasks(tables, operation).next().is_some()
 }
 
-/// The tasks on the target that have changed since the volumes were unlocked.
+/// Returns the tasks on the target that have changed since the volumes were unlocked.
 fn new_tasks<'t>(
     tables: &'t Tables,
     operation: &'t VolumeOperation,
@@ -115,7 +116,8 @@ fn could_not_start(task: &Task) -> bool {
             || status_error(task).starts_with(NOT_STARTED))
 }
 
-/// The obstacle with the shortest timeout.
+/// Returns what keeps the tasks from counting as started. Of several obstacles, returns the one
+/// with the shortest timeout.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     let host = &operation.to_hostname;
     let mut volumes = operation.volumes.iter().filter(|name| is_volume(name));

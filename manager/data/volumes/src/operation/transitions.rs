@@ -51,7 +51,7 @@ pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     Ok(())
 }
 
-/// The tasks have stopped. The job of the operation, if any, may now use the volumes.
+/// Records that the tasks have stopped. The operation's job, if any, may now use the volumes.
 pub fn stopped(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     enter(operation, Phase::Stopped);
     let job = tx.get_text::<Service>(&operation.job_id).and_then(|job| job.spec.as_ref());
@@ -68,7 +68,8 @@ pub fn stopped(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     Ok(())
 }
 
-/// The work is done. The tasks start again, in a move on the target.
+/// Lets the tasks start again once the operation's work is done. After a move, they start on the
+/// target.
 pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     if operation.changes_node() {
         // A service may have been created or changed since the stop.

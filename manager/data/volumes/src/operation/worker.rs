@@ -10,7 +10,7 @@ use crate::{
     interruptions::Interruptions,
 };
 
-/// How often one leader begins the copy.
+/// The maximum number of attempts at the copy under one leader.
 const COPIES_MAX: u32 = 3;
 
 pub struct OperationWorker {

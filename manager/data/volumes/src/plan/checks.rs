@@ -49,7 +49,8 @@ impl Volumes {
     }
 }
 
-/// The operation must be about the copy that tasks use, and must not replace another such copy.
+/// Checks that the operation applies to the copy that tasks use, and does not replace another copy
+/// that is in use.
 pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
     let VolumeOperation { node_id, hostname, to_node_id, to_hostname, .. } = operation;
     for name in operation.volumes.iter().filter(|name| is_volume(name)) {
@@ -179,8 +180,7 @@ pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
             && (user.is_active() || copies::holders(tables, name).any(|node| node.id == node_id))
 }
 
-/// These volumes, and all others of the node that their users and their data groups need, in
-/// order.
+/// Returns `names` and all other volumes on the node that their users and data groups need, sorted.
 pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<String> {
     let (mut users, mut all) = (users::all(tables), BTreeSet::from_iter(names.iter().cloned()));
     users.retain(|user| user.may_be_on(node_id));

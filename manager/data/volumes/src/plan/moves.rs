@@ -114,7 +114,7 @@ impl Volumes {
     }
 }
 
-/// The moves of a request, without their targets.
+/// Splits a request into move operations, whose targets are not yet chosen.
 fn groups(tables: &Tables, request: &MoveVolumesRequest) -> Result<Vec<VolumeOperation>> {
     let MoveVolumesRequest { names, from_node_ids, .. } = request;
     if names.is_empty() {
@@ -141,7 +141,7 @@ fn groups(tables: &Tables, request: &MoveVolumesRequest) -> Result<Vec<VolumeOpe
     Ok(vec![new(tables, Kind::Move, names.into_iter().collect(), &node_id)])
 }
 
-/// The volumes that are pinned on a node, or that its tasks need.
+/// Returns the moves for all volumes that are pinned on a node or that its tasks need.
 fn of_node(tables: &Tables, node_id: &str) -> Result<Vec<VolumeOperation>> {
     let mut names = BTreeSet::new();
     for pin in pins::all(tables) {

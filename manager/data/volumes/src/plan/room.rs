@@ -74,7 +74,8 @@ fn check_volume(
     Ok(())
 }
 
-/// The end of the sentence "it has room for …", if copies of `sources` do not fit on the target.
+/// Checks whether copies of `sources` fit on the target. If not, returns the end of the sentence
+/// "it has room for …".
 pub fn lack_of_room(sources: &[VolumeFacts], target: &VolumeFacts) -> Option<String> {
     let bytes = total_bytes(sources);
     if bytes > target.free_bytes {

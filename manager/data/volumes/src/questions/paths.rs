@@ -97,7 +97,8 @@ impl Answerer {
         Ok(Next::At(Instant::now() + INTERVAL.max(INTERVAL_PER_NODE.saturating_mul(nodes))))
     }
 
-    /// Also creates the folders. `group_node` is what an earlier task of the pass has got.
+    /// Decides on which node a task can have its host paths, and creates the folders. `group_node`
+    /// is the node that an earlier task of the same group got in this pass.
     async fn decide(
         &self,
         request: &Request,

@@ -43,7 +43,7 @@ const UNFINISHED: &[u8] = b"-";
 /// The options of a merge of files into a volume.
 #[derive(Clone, Copy, Default)]
 pub struct MergeOptions {
-    /// Only compare.
+    /// Compare the files, but change nothing.
     pub dry_run: bool,
     /// Make the other changes if some are not possible.
     pub is_partial: bool,
@@ -248,8 +248,9 @@ impl Volumes {
         Ok(self.store.update(save).await?)
     }
 
-    /// The changes for a volume whose data was replaced since its files were compared; `None` for
-    /// any other. Completes `wanted` with what only the leader knows.
+    /// Returns the changes for a volume whose data was replaced since its files were compared, or
+    /// `None` for any other volume. Also fills in the fields of `wanted` that only the leader
+    /// knows.
     fn after_replacement(
         &self,
         current: &VolumeFiles,

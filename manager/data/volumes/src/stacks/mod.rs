@@ -22,7 +22,7 @@ use crate::{Volumes, operation::tasks_on};
 const QUESTIONS_MAX: usize = 32;
 
 impl Volumes {
-    /// The names of the volumes that have or had data.
+    /// Returns the names of the volumes selected by `owns` that have or had data.
     pub async fn with_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
         let keys = keys(&self.store.view(), owns);
         let asked = Vec::from_iter(keys.into_iter().map(|key| self.name_if_used(key)));
@@ -30,7 +30,7 @@ impl Volumes {
         Vec::from_iter(BTreeSet::from_iter(names.into_iter().flatten()))
     }
 
-    /// The names of the volumes whose data a node keeps since their removal.
+    /// Returns the names of the removed volumes selected by `owns` whose data a node still keeps.
     pub fn with_kept_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
         let view = self.store.view();
         let kept = crate::kept::list(&view, &self.reports.samples(), &[]).into_iter();
@@ -58,7 +58,7 @@ impl Volumes {
     }
 }
 
-/// The name and the node of each copy and each pin with such a name.
+/// Returns the volume name and node of each copy and pin whose name satisfies `is_meant`.
 fn keys(tables: &Tables, is_meant: impl Fn(&Tables, &str) -> bool) -> BTreeSet<[String; 2]> {
     existing::keys(tables).into_iter().filter(|[name, _]| is_meant(tables, name)).collect()
 }

@@ -122,7 +122,8 @@ impl Volumes {
     }
 }
 
-/// The images of the nodes on which the project has run. A node that shows that comes first.
+/// Returns the image digests from the nodes on which the Compose project has run. Nodes that show
+/// traces of the project take precedence.
 fn images_of_compose(
     request: &ListStackObstaclesRequest,
     answers: &[(Arc<Node>, Leftovers)],

@@ -83,7 +83,8 @@ impl Volumes {
         Ok(response)
     }
 
-    /// The labels of a volume decide. Its name alone could be that of an external one.
+    /// Removes a volume's copy on one node if it belongs to the stack. The volume's labels decide
+    /// that, because the name alone could be that of an external volume.
     async fn remove_copy(
         &self,
         request: &RemoveStackVolumesRequest,
@@ -146,7 +147,8 @@ fn has_stopping_tasks(tables: &Tables, stack: &str) -> bool {
     })
 }
 
-/// The sticky services of the stack. Those with host paths must find them again.
+/// Returns the stack's sticky services that have no host paths. A service with host paths keeps its
+/// slot records, to find the paths again.
 fn services_without_data(tables: &Tables, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
     let slots = sticky_slots::readable(tables).filter(|slot| owns(tables, &slot.service_name));
     let mut names = BTreeSet::from_iter(slots.map(|slot| slot.service_name));

@@ -161,7 +161,7 @@ fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     Ok(())
 }
 
-/// The labels of the new volume: those of its mount, and the stack's name.
+/// Returns the labels for the new volume: those of its mount, and the stack's name.
 fn labels(request: &SeedVolumeRequest) -> BTreeMap<String, String> {
     let mut all = request.services.iter().flat_map(|spec| mounts(spec.task.as_deref()));
     let options = all

@@ -60,7 +60,7 @@ pub fn writing_job(name: &str, image: &str) -> Spec {
     service(name).image(image).mode(mode).never_restarted()
 }
 
-/// The restore job of the manual.
+/// Returns the spec of the restore job that the manual describes.
 pub fn restore_job(image: &str) -> Spec {
     writing_job("restore", image)
         .label(STOPS)

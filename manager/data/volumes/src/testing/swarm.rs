@@ -48,7 +48,7 @@ impl DerefMut for Swarm {
 }
 
 impl Swarm {
-    /// The service runs on node1, and has written once.
+    /// Creates a swarm in which the service `first` runs on node1 and has written once.
     pub async fn with(first: Spec) -> Swarm {
         let swarm = Swarm::new().await;
         for node in &NODES[1..] {
@@ -194,14 +194,15 @@ impl Swarm {
         tasks
     }
 
-    /// The nodes of the running tasks, by slot.
+    /// Returns the nodes of a service's running tasks, ordered by slot and joined with spaces.
     pub fn nodes_of(&self, name: &str) -> String {
         let running =
             self.tasks(name).into_iter().filter(|task| is_alive(task) && is_running(task));
         Vec::from_iter(running.map(|task| task.node_id.clone())).join(" ")
     }
 
-    /// How many writes each task of a service has found at its start. Each adds one.
+    /// Returns how many writes each task of a service found when it started. Each task adds one
+    /// write.
     pub fn starts(&self, name: &str) -> Vec<u64> {
         let starts = self.starts.lock();
         starts.iter().filter(|(service, _)| service == name).map(|(_, found)| *found).collect()
@@ -218,7 +219,7 @@ impl Swarm {
     }
 }
 
-/// The ID of a service is its name, as far as IDs allow.
+/// Returns a service's ID: its name without the underscores, which IDs do not allow.
 fn id_of(name: &str) -> String {
     name.replace('_', "")
 }
@@ -261,7 +262,7 @@ impl Workers for Engines {
     }
 }
 
-/// The source of a bind mount of a project that the task's node lacks.
+/// Returns the source of a project's bind mount that does not exist on the task's node, if any.
 fn lacked_path(nodes: &FakeNodes, task: &Task) -> Option<String> {
     let binds = mounts(task.spec.as_deref()).iter().filter(|mount| mount.bind_options.is_some());
     let disk = nodes.disk(&task.node_id);

@@ -29,7 +29,7 @@ fn task(number: usize) -> Owner {
     Owner::Task(format!("task{number:06}").parse::<TaskId>().unwrap())
 }
 
-/// The median of some rounds, by step.
+/// Times several rounds, and returns the median in nanoseconds per step.
 fn each(mut round: impl FnMut()) -> f64 {
     let mut times: Vec<Duration> = (0..ROUNDS)
         .map(|_| {

@@ -52,7 +52,7 @@ pub(super) struct TxAllocator<'a> {
 }
 
 impl TxAllocator<'_> {
-    /// The network with this id, with its addresses.
+    /// Returns the network with the ID `target`, allocating its subnets first if necessary.
     pub fn network(&mut self, target: &str) -> Result<(NetworkId, Arc<Network>), AllocError> {
         let missing = || BlockReason::NoSuchNetwork { target: target.to_owned() };
         let id: NetworkId = target.parse().map_err(|_| missing())?;
@@ -65,7 +65,7 @@ impl TxAllocator<'_> {
         Ok((id, self.write(allocated)?))
     }
 
-    /// The service with its endpoint.
+    /// Returns the service with an up-to-date endpoint, allocating one if necessary.
     pub fn service(&mut self, service: Arc<Service>) -> Result<Arc<Service>, AllocError> {
         if endpoint::is_current(self.tx, self.allocations, &service) {
             return Ok(service);
@@ -86,8 +86,9 @@ impl TxAllocator<'_> {
         Ok(service)
     }
 
-    /// The task as pending, with its networks and its service's endpoint, which must be current.
-    /// The caller writes it, or calls [`invalidate`](Allocations::invalidate).
+    /// Allocates a task's addresses, and returns it as pending, with its networks and its service's
+    /// endpoint. That endpoint must be up to date. The caller must write the task, or call
+    /// [`invalidate`](Allocations::invalidate).
     pub fn task(
         &mut self,
         task: &Task,

@@ -145,7 +145,8 @@ pub(super) enum WakeCondition {
 }
 
 impl BlockReason {
-    /// The events of which each one may unblock the item. Empty if only another spec helps.
+    /// Returns the events that may each unblock the item. Empty if only a change of its spec can
+    /// help.
     pub(super) fn wake_conditions(&self) -> Vec<WakeCondition> {
         let condition = match self {
             BlockReason::PortTaken { port, protocol_number, .. } => {

@@ -28,7 +28,7 @@ pub(super) struct BlockedItems {
     /// Items that are retried because an address became free, and which one.
     woken: HashMap<Item, WakeCondition>,
     now: Generation,
-    /// When conditions last occurred. Kept while items are being processed.
+    /// The generation in which each condition last occurred. Kept while items are being processed.
     freed_at: HashMap<WakeCondition, Generation>,
 }
 
@@ -48,7 +48,7 @@ impl BlockedItems {
         self.triggered.insert(condition);
     }
 
-    /// The current generation, to be passed to [`finished`](Self::finished).
+    /// Returns the current generation, to be passed to [`finished`](Self::finished).
     pub fn now(&self) -> Generation {
         self.now
     }
@@ -98,7 +98,7 @@ impl BlockedItems {
         self.triggered.extend(self.woken.remove(item));
     }
 
-    /// The conditions that wait for an address of the network.
+    /// Returns the conditions on which items wait for an address in the network.
     pub fn of_network(&self, network: NetworkId) -> Vec<WakeCondition> {
         let of_network = |condition: &&WakeCondition| address_of(condition) == Some(network);
         self.by_condition.keys().filter(of_network).copied().collect()
@@ -143,7 +143,7 @@ impl BlockedItems {
     }
 }
 
-/// The network that an address of is needed.
+/// Returns the network in which the condition waits for an address, if it waits for one.
 fn address_of(condition: &WakeCondition) -> Option<NetworkId> {
     match condition {
         WakeCondition::Address(network, _) | WakeCondition::NamedAddress(network, _) => {

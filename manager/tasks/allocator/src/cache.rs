@@ -69,7 +69,8 @@ pub(super) struct Allocations {
 }
 
 impl AllocationCache {
-    /// The allocations, in sync with the head that the transaction works on.
+    /// Locks and returns the allocations, after bringing them in sync with the state that the
+    /// transaction works on.
     pub(super) fn sync(&self, tx: &Tx) -> MappedMutexGuard<'_, Allocations> {
         let mut state = self.0.lock();
         let same = state.lineage == tx.lineage();
@@ -99,7 +100,8 @@ impl AllocationCache {
         *self.0.lock() = Inner::default();
     }
 
-    /// The usage of all networks' subnets. Allocations of aborted transactions may be included.
+    /// Returns the usage of all networks' subnets. It may include allocations of aborted
+    /// transactions.
     pub(super) fn usage(&self) -> Vec<(NetworkId, Vec<SubnetUsage>)> {
         let state = self.0.lock();
         let ipam = state.allocations.iter().map(|allocations| &allocations.ipam);
@@ -118,7 +120,7 @@ impl AllocationCache {
         Some(of_family.fold(0, |sum, usage| sum.saturating_add(usage.free)))
     }
 
-    /// The task ended or is gone.
+    /// Releases the addresses of a task that has ended or was deleted.
     pub(super) fn task_ended(&self, task: &Task, freed: &mut BTreeSet<WakeCondition>) {
         let Ok(id) = task.id.parse::<TaskId>() else { return };
         let mut state = self.0.lock();
@@ -135,7 +137,7 @@ impl AllocationCache {
         }
     }
 
-    /// The service is gone.
+    /// Releases the virtual addresses of a removed service.
     pub(super) fn service_removed(&self, service: &Service, freed: &mut BTreeSet<WakeCondition>) {
         let Ok(id) = service.id.parse::<ServiceId>() else { return };
         let mut state = self.0.lock();
@@ -147,7 +149,7 @@ impl AllocationCache {
         }
     }
 
-    /// The node is gone.
+    /// Releases the load balancer addresses of a removed node.
     pub(super) fn node_removed(&self, node: &Node, freed: &mut BTreeSet<WakeCondition>) {
         let Ok(id) = node.id.parse::<NodeId>() else { return };
         let mut state = self.0.lock();
@@ -159,7 +161,8 @@ impl AllocationCache {
         }
     }
 
-    /// The network is gone.
+    /// Releases the subnets of a removed network, or defers that while tasks still hold addresses
+    /// in it.
     pub(super) fn network_removed(&self, id: NetworkId, freed: &mut BTreeSet<WakeCondition>) {
         freed.insert(WakeCondition::AnyNetworkRemoved);
         if let Some(allocations) = &mut self.0.lock().allocations {
@@ -176,8 +179,8 @@ impl AllocationCache {
 }
 
 impl Allocations {
-    /// The allocations of all networks, including those that new networks ask for. To check what
-    /// else would fit.
+    /// Builds the allocations of all networks, including the subnets that new networks request.
+    /// Used to check whether another network would fit.
     pub fn of_networks(tables: &Tables) -> Allocations {
         let mut allocations = Allocations::empty(tables);
         for network in tables.all::<Network>() {
@@ -191,8 +194,8 @@ impl Allocations {
         allocations
     }
 
-    /// The allocations that the objects have. A conflicting or unreadable one is logged and
-    /// skipped.
+    /// Rebuilds the allocations from the stored objects. A conflicting or unreadable allocation is
+    /// logged and skipped.
     pub fn of(tables: &Tables) -> Allocations {
         let mut allocations = Allocations::empty(tables);
         for network in tables.all::<Network>() {
@@ -253,12 +256,12 @@ impl Allocations {
         }
     }
 
-    /// The last allocations were not written.
+    /// Marks the allocations as stale, because the latest ones were not written to the store.
     pub fn invalidate(&mut self) {
         self.stale = true;
     }
 
-    /// The network as attachments carry it.
+    /// Returns the interned copy of the network that all its attachments share.
     pub fn shared(&mut self, id: NetworkId, network: &Arc<Network>) -> Interned<Network> {
         if let Some((known, shared)) = self.shared.get(&id)
             && Arc::ptr_eq(known, network)
@@ -270,7 +273,7 @@ impl Allocations {
         shared
     }
 
-    /// The network that published ports come in by.
+    /// Returns the ingress network, which carries the traffic to published ports.
     pub fn ingress<'a>(&mut self, tables: &'a Tables) -> Option<&'a Arc<Network>> {
         let known = self.ingress.and_then(|id| tables.get::<Network>(&id));
         if let Some(known) = known.filter(|network| skep_objects::network::is_ingress(network)) {
@@ -368,7 +371,7 @@ pub fn holds_addresses(task: &Task) -> bool {
     !task.networks.is_empty() && !has_ended(task)
 }
 
-/// The addresses of attachments.
+/// Returns the overlay network addresses of the attachments.
 pub(super) fn addresses(
     attachments: &[NetworkAttachment],
 ) -> impl Iterator<Item = (NetworkId, IpAddr)> + '_ {
@@ -387,7 +390,7 @@ pub fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpNet>().map(|net| net.addr()).or_else(|_| text.parse()).ok()
 }
 
-/// The virtual addresses of a service.
+/// Returns the virtual addresses of a service.
 pub(super) fn virtual_addresses(
     service: &Service,
 ) -> impl Iterator<Item = (NetworkId, IpAddr)> + '_ {
@@ -395,7 +398,7 @@ pub(super) fn virtual_addresses(
     vips.filter_map(|vip| Some((vip.network_id.parse().ok()?, address(&vip.addr)?)))
 }
 
-/// The addresses of a node's load balancers.
+/// Returns the addresses of a node's load balancers.
 pub(super) fn node_addresses(node: &Node) -> impl Iterator<Item = (NetworkId, IpAddr)> + '_ {
     addresses(&node.attachments)
         .chain(node.attachment.iter().flat_map(|legacy| addresses(std::slice::from_ref(legacy))))
@@ -418,7 +421,7 @@ pub(super) fn add_freed_address(
     freed.insert(WakeCondition::NamedAddress(network, address));
 }
 
-/// The cluster's default address pools.
+/// Returns the cluster's default address pools, or the built-in ones if they are invalid.
 fn pools(tables: &Tables) -> DefaultPools {
     let Some(cluster) = skep_objects::cluster::get(tables) else { return DefaultPools::default() };
     DefaultPools::parse(&cluster.default_address_pool, cluster.subnet_size).unwrap_or_else(

@@ -55,7 +55,8 @@ fn set_endpoint(task: &mut Task, service: &Service) {
     }
 }
 
-/// The task with the reason in its status; `None` if the status says so already.
+/// Returns the task with `reason` as the error in its status, or `None` if it already has that
+/// error.
 pub fn with_block_reason(task: &Task, reason: &BlockReason) -> Option<Task> {
     let err = reason.to_string();
     let status = task.status.clone().unwrap_or_default();
@@ -67,8 +68,8 @@ pub fn is_new(task: &Task) -> bool {
     state(task) == TaskState::New as i32 && is_wanted(task)
 }
 
-/// The task as shut down, if it should stop and is still new. No worker has it, so no worker
-/// reports its end.
+/// Returns the task in the state `Shutdown` if it is still new and should stop. No worker has such
+/// a task, so no worker would report its end.
 pub fn stopped(task: &Task, now: Timestamp) -> Option<Task> {
     let new = state(task) == TaskState::New as i32;
     (new && task.desired_state == TaskState::Shutdown as i32).then(|| {
@@ -82,7 +83,7 @@ pub fn stopped(task: &Task, now: Timestamp) -> Option<Task> {
     })
 }
 
-/// The service of a task.
+/// Returns the service that a task belongs to.
 pub fn service_of<'a>(tables: &'a Tables, task: &Task) -> Option<&'a Arc<Service>> {
     tables.get_text::<Service>(&task.service_id)
 }

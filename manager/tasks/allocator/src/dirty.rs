@@ -56,7 +56,7 @@ impl Dirty {
         }
     }
 
-    /// The item was processed.
+    /// Marks the item as processed, and queues it again if it changed in the meantime.
     pub fn finished(&mut self, item: Item) {
         if self.in_flight.remove(&item) == Some(true) {
             self.insert(item);

@@ -78,9 +78,11 @@ fn has_addresses(tables: &Tables, allocations: &mut Allocations, service: &Servi
         && targets.iter().all(|config| has(&config.target))
 }
 
-/// The service with the endpoint that its spec asks for, and the virtual addresses to release once
-/// it is written. `networks` are its networks, allocated, the ingress network first. `ports` is the
-/// port table of this transaction, built when needed. On an error the allocations are unchanged.
+/// Returns the service with the endpoint that its spec asks for, and the virtual addresses to
+/// release once the service is written.
+///
+/// `networks` are the service's allocated networks, with the ingress network first. `ports` is the
+/// port table of this transaction, built on demand. On an error the allocations are unchanged.
 pub(super) fn with_endpoint(
     tables: &Tables,
     allocations: &mut Allocations,
@@ -153,9 +155,9 @@ fn addresses(
     Ok((vips, freed))
 }
 
-/// The service with its endpoint, if its spec names all ingress ports. For writers that have
-/// checked in the same transaction that the ports are free. The allocator adds the virtual
-/// addresses.
+/// Sets the service's endpoint if its spec gives a number for every ingress port. The caller must
+/// have checked in the same transaction that the ports are free. The allocator adds the virtual
+/// addresses later.
 pub fn with_static_ports(service: Service) -> Service {
     let chosen = |spec: &EndpointSpec| {
         spec.ports.iter().all(|p| !is_ingress_port(p) || p.published_port != 0)

@@ -205,7 +205,8 @@ impl Allocator {
         self.blocked.freed(freed);
     }
 
-    /// The record of routed addresses has changed, so any network may have an address again.
+    /// Returns the wake conditions for a change in the record of routed addresses, which may have
+    /// freed an address in any network.
     fn routed_addresses_freed(&self) -> Vec<WakeCondition> {
         let view = self.store.view();
         let ids = view.all::<Network>().filter_map(|network| network.id.parse::<NetworkId>().ok());

@@ -34,12 +34,12 @@ pub(super) enum Kind<'a> {
     Overlay,
     /// Created by each node locally.
     Local(&'a str),
-    /// Its driver is not known.
+    /// The network's driver is unknown.
     Unknown(&'a str),
 }
 
 impl Kind<'_> {
-    /// The kind of this network.
+    /// Classifies a network by its driver.
     pub fn of(network: &Network) -> Kind<'_> {
         let asked = network.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
         let name = network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name);
@@ -71,12 +71,13 @@ pub(super) fn is_allocated(network: &Network) -> bool {
     }
 }
 
-/// The name, or the id of a network without one.
+/// Returns the network's name, or its ID if it has no name.
 pub(super) fn name(network: &Network) -> Cow<'_, str> {
     network.name().filter(|name| !name.is_empty()).unwrap_or(network.id.as_str().into())
 }
 
-/// The network with subnets and VXLAN ids. On an error the allocations are unchanged.
+/// Allocates subnets and VXLAN IDs, and returns the network with them. On an error the allocations
+/// are unchanged.
 pub(super) fn allocated(
     allocations: &mut Allocations,
     id: NetworkId,
@@ -179,7 +180,8 @@ fn overlay(
     })
 }
 
-/// The allocated configuration, else the requested one, else one subnet from the default pools.
+/// Returns the network's IPAM configuration: the allocated one, else the requested one, else one
+/// subnet from the default pools.
 fn configs(network: &Network) -> Vec<IpamConfig> {
     let of_spec = network.spec.as_ref().and_then(|spec| spec.ipam.as_ref());
     let configs = [network.ipam.as_ref(), of_spec].into_iter().flatten().map(|ipam| &ipam.configs);
@@ -222,7 +224,7 @@ fn read<T: std::str::FromStr>(
     }
 }
 
-/// The address that engines use for their load balancers in this subnet.
+/// Returns the address that engines use for their load balancers in this subnet, if it is IPv6.
 pub fn engine_load_balancer_address(config: &IpamConfig) -> Option<IpAddr> {
     let range = config.range.parse().ok();
     ipam::engine_load_balancer_address(
@@ -271,7 +273,7 @@ fn fill(
     Ok(())
 }
 
-/// The families of an allocated network's subnets.
+/// Returns the address families of an allocated network's subnets.
 pub(super) fn families(network: &Network) -> impl Iterator<Item = Family> + '_ {
     let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
     let nets = configs.filter_map(|config| config.subnet.parse::<IpNet>().ok());

@@ -37,7 +37,7 @@ impl InUse {
         in_use
     }
 
-    /// The networks that are in use on a node.
+    /// Returns the networks that are in use on a node.
     pub fn on(&self, node: &NodeId) -> Vec<NetworkId> {
         let networks = self.nodes.get(node).into_iter().flatten();
         networks.map(|(network, _)| *network).collect()
@@ -93,7 +93,7 @@ impl InUse {
     }
 }
 
-/// Which attachments of a node stay.
+/// The network attachments that a node keeps.
 pub(super) struct Kept {
     pub attachments: Vec<NetworkAttachment>,
     /// Addresses of the others.
@@ -140,7 +140,7 @@ pub(super) fn add_freed(old: &Node, new: &Node, freed: &mut BTreeSet<WakeConditi
     }
 }
 
-/// The network of an attachment.
+/// Returns the ID of an attachment's network.
 pub(super) fn network_of(attachment: &NetworkAttachment) -> Option<NetworkId> {
     attachment.network.as_ref()?.id.parse().ok()
 }
@@ -150,7 +150,7 @@ fn is_used(tables: &Tables, node: NodeId, network: NetworkId) -> bool {
     tasks.any(|task| uses(task).is_some() && overlays(task).any(|used| used == network))
 }
 
-/// The node that the task is on with its networks, if it has any.
+/// Returns the task and its node if the task is on a worker and has networks.
 fn uses(task: &Task) -> Option<(NodeId, &Task)> {
     if task.networks.is_empty() {
         return None;
@@ -159,7 +159,7 @@ fn uses(task: &Task) -> Option<(NodeId, &Task)> {
     Some((node, task))
 }
 
-/// The networks of a task that span nodes; the ingress network is on every node anyway.
+/// Returns the task's overlay networks, except the ingress network, which is on every node anyway.
 pub fn overlays(task: &Task) -> impl Iterator<Item = NetworkId> + '_ {
     let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
     let overlays =
@@ -167,8 +167,8 @@ pub fn overlays(task: &Task) -> impl Iterator<Item = NetworkId> + '_ {
     overlays.filter_map(|network| network.id.parse().ok())
 }
 
-/// The first network of a task in which its node has no load balancer address. The engine does not
-/// start the task then.
+/// Returns the first overlay network of a task in which the node has no load balancer address. The
+/// engine does not start the task without one.
 pub fn network_without_address<'t>(node: &Node, task: &'t Task) -> Option<&'t Network> {
     let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
     let mut overlays = networks.filter(|network| Kind::of(network) == Kind::Overlay);

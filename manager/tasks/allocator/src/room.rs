@@ -100,12 +100,12 @@ pub(super) async fn log(store: Store, status: AllocatorStatus) -> Infallible {
     }
 }
 
-/// When nearly full networks were logged, by ID.
+/// The time at which each nearly full network was last logged, by network ID.
 #[derive(Default)]
 struct Logged(HashMap<String, Instant>);
 
 impl Logged {
-    /// The networks to log now.
+    /// Returns the nearly full networks that are due to be logged, and records them as logged.
     fn due(&mut self, mut networks: Vec<NetworkRoom>, now: Instant) -> Vec<NetworkRoom> {
         networks.retain(NetworkRoom::is_nearly_full);
         let is_full = |id: &String| networks.iter().any(|network| network.id == *id);

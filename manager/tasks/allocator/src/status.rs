@@ -30,18 +30,18 @@ struct Inner {
 }
 
 impl AllocatorStatus {
-    /// The allocations, for creators of tasks.
+    /// Returns the allocation cache, for components that create tasks.
     pub fn cache(&self) -> AllocationCache {
         self.0.cache.clone()
     }
 
-    /// The number of inconsistent allocations when this manager began to lead.
+    /// Returns the number of inconsistent allocations found when this manager became the leader.
     pub fn findings(&self) -> u64 {
         self.0.findings.load(Ordering::Relaxed)
     }
 
-    /// How many addresses each overlay network has left, by name. Costs little, whatever the number
-    /// of tasks.
+    /// Returns how many addresses each overlay network has left, sorted by name. This is cheap,
+    /// regardless of the number of tasks.
     pub fn networks(&self, tables: &Tables) -> Vec<NetworkRoom> {
         let usage = self.0.cache.usage();
         let rooms = usage.into_iter().filter_map(|(id, subnets)| {
@@ -53,7 +53,7 @@ impl AllocatorStatus {
         rooms
     }
 
-    /// The nodes that wait for an address of their load balancer, by reason.
+    /// Returns the nodes that are waiting for a load balancer address, grouped by reason.
     pub fn waiting_nodes(&self) -> BTreeMap<String, Vec<NodeId>> {
         let mut by_reason: BTreeMap<String, Vec<NodeId>> = BTreeMap::new();
         for (node, reason) in &*self.0.waiting.lock() {
@@ -67,7 +67,7 @@ impl AllocatorStatus {
         by_reason
     }
 
-    /// The number of nodes that wait for an address.
+    /// Returns the number of nodes that are waiting for a load balancer address.
     pub fn waiting_nodes_total(&self) -> usize {
         self.0.waiting.lock().len()
     }

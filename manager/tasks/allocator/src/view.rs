@@ -21,8 +21,8 @@ impl AllocationView {
         AllocationView(Allocations::of(tables))
     }
 
-    /// The usage of a network's subnets, or why it has none. Empty for node-local networks, and for
-    /// a new network that is about to be allocated.
+    /// Returns the usage of a network's subnets, or the reason why it cannot get any. The list is
+    /// empty for node-local networks, and for a new network that is about to be allocated.
     pub fn network(&mut self, network: &Network) -> Result<Vec<SubnetUsage>, BlockReason> {
         let Ok(id) = network.id.parse() else { return Ok(Vec::new()) };
         let allocations = &mut self.0;

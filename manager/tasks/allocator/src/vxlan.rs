@@ -16,7 +16,7 @@ pub const VXLAN_ID_MIN: u32 = 4096;
 /// The last one: an id has 24 bits (RFC 7348).
 pub const VXLAN_ID_MAX: u32 = (1 << 24) - 1;
 
-/// Why an id cannot be had.
+/// Why a VXLAN ID cannot be allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VxlanError {
     /// All are in use.
@@ -52,7 +52,7 @@ pub enum VxlanError {
 }
 
 impl VxlanError {
-    /// The network that the error is about.
+    /// Returns the network that the error concerns.
     pub fn network(&self) -> &NetworkId {
         match self {
             VxlanError::Exhausted { network }
@@ -110,7 +110,7 @@ impl VxlanIds {
         }
     }
 
-    /// The network that has an id.
+    /// Returns the network that holds this VXLAN ID.
     pub fn owner(&self, id: u32) -> Option<NetworkId> {
         self.held.get(&id).copied()
     }

@@ -28,13 +28,14 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The policy of a service that is scheduled, and whose labels are valid.
+    /// Returns the policy of a scheduled service, or `None` if it is not scheduled or its labels
+    /// are invalid.
     pub fn of(service: &Service) -> Option<Policy> {
         let spec = service.spec.as_ref().filter(|_| is_scheduled(service))?;
         if is_job_spec(spec) { Policy::of_job(spec).ok()? } else { Policy::of_cronjob(spec).ok() }
     }
 
-    /// The policy in Skep's labels; `None` without a schedule.
+    /// Parses the policy from Skep's labels. Returns `None` if there is no schedule.
     pub fn of_job(spec: &ServiceSpec) -> Result<Option<Policy>, InvalidLabel> {
         let policy = Policy::read(spec, CRON, None)?;
         if policy.is_some() && !is_job_spec(spec) {
@@ -56,7 +57,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// The policy in the labels of swarm-cronjob. Skep's labels for the other settings apply too.
+    /// Parses the policy from the labels of swarm-cronjob. Skep's labels for the other settings
+    /// apply too.
     pub fn of_cronjob(spec: &ServiceSpec) -> Result<Policy, InvalidLabel> {
         if !is_cronjob(spec) || is_job_spec(spec) {
             let why = format!(

@@ -37,7 +37,7 @@ const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 /// The time of a job's next check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Not before it changes.
+    /// Not until the job changes.
     Never,
     /// At this due time.
     At(i64),
@@ -116,7 +116,7 @@ fn at(seconds: i64) -> Option<Timestamp> {
 }
 
 impl Job {
-    /// The job with the result of its run, if that has ended.
+    /// Loads a job's record, and adds the result of its current run if that has ended.
     fn load(tx: &Tx, service: Service, policy: Policy) -> Result<Job, ReadError> {
         let record = job_schedule::get(tx, &service.id)?;
         let record = JobSchedule { service_id: service.id.clone(), ..record };

@@ -37,7 +37,7 @@ enum Times {
     Every(i64),
 }
 
-/// The time zone with this name.
+/// Looks up a time zone by name.
 pub(crate) fn time_zone(name: &str) -> Result<TimeZone, InvalidValue> {
     let zone = TimeZone::get(name).ok().filter(|zone| !zone.is_unknown());
     zone.ok_or_else(|| {
@@ -98,7 +98,7 @@ impl Schedule {
         }
     }
 
-    /// The first due time after this one.
+    /// Returns the first due time later than `after`.
     pub fn next(&self, after: i64) -> Option<i64> {
         match &self.times {
             Times::Every(interval) => {
@@ -132,8 +132,8 @@ impl Schedule {
         }
     }
 
-    /// The last due time up to `until`, given that `first` is one. It bisects, because there may be
-    /// millions.
+    /// Returns the last due time up to `until`, given that `first` is a due time. Uses bisection,
+    /// because there may be millions in between.
     pub fn last(&self, first: i64, mut until: i64) -> i64 {
         let mut last = first;
         while let Some(next) = self.next(last).filter(|next| *next <= until) {

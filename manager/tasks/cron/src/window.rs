@@ -5,12 +5,12 @@ use skep_objects::auto_update::schedule_in;
 
 use crate::Schedule;
 
-/// When maintenance may begin.
+/// A recurring time window in which maintenance may begin.
 #[derive(Clone, Debug)]
 pub struct Window(Schedule);
 
 impl Window {
-    /// For how long it stays open.
+    /// How long the window stays open.
     pub const SECONDS: i64 = 2 * 3600;
 
     /// Reads a schedule or a switch; `None` if that is off.
@@ -18,7 +18,7 @@ impl Window {
         schedule_in(text).map(|schedule| Schedule::from_text(schedule).map(Window)).transpose()
     }
 
-    /// When it last opened, if it is open now.
+    /// Returns when the window last opened, if it is open at `now`.
     pub fn opened_at(&self, now: i64) -> Option<i64> {
         let first = self.0.next(now - Window::SECONDS).filter(|due| *due <= now)?;
         Some(self.0.last(first, now))

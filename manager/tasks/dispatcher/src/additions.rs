@@ -32,8 +32,8 @@ pub fn add(tables: &Tables, task: &mut Task) {
     }
 }
 
-/// Only the assignment has the token for an image of the swarm, so no spec shows it, and the
-/// service keeps its login for a registry.
+/// Adds the pull token to a task whose image is stored in the swarm. Only the assignment carries
+/// the token, so it appears in no spec, and the service keeps its registry login.
 fn add_pull_token(tables: &Tables, task: &mut Task) {
     if task.spec.as_deref().and_then(Name::of_task).is_some()
         && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())

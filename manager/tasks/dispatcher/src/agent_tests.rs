@@ -150,14 +150,15 @@ impl Swarm {
         nodes.filter(|node| node.status.as_ref().is_some_and(|s| s.state() == state)).count()
     }
 
-    /// The next leadership, after that long without one.
+    /// Ends the current leadership, and starts a new one after the delay `after`.
     async fn change_leader(&mut self, after: Duration) {
         self.leading.abort();
         sleep(after).await;
         self.leading = tokio::spawn(run(self.dispatcher.clone()));
     }
 
-    /// How long it takes, in the time of the test, until that many nodes are in session.
+    /// Waits until `count` nodes have a session, and returns how long that took on the test's
+    /// clock.
     async fn until_in_session(&self, count: usize) -> Duration {
         let start = Instant::now();
         while self.dispatcher.session_count() != count {

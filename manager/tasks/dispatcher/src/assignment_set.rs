@@ -77,7 +77,7 @@ impl AssignmentSet {
         AssignmentSet { driver_secrets, ..self }
     }
 
-    /// For a stream that has already sent this many messages.
+    /// Continues the numbering of a stream that has already sent `messages` messages.
     pub fn after(self, messages: u64) -> AssignmentSet {
         AssignmentSet { number: messages, ..self }
     }
@@ -99,9 +99,9 @@ impl AssignmentSet {
         self.message(Type::Complete, changes)
     }
 
-    /// The changes, taken from `dirty`; `None` if there are none. If `dirty` is not empty
-    /// afterwards, call again at once. New tasks for which `defers` returns true are added to
-    /// `dirty.deferred`.
+    /// Builds a message from the changes in `dirty`, or returns `None` if there are none. If
+    /// `dirty` is not empty afterwards, call this again at once. New tasks for which `defers`
+    /// returns true are added to `dirty.deferred`.
     pub fn incremental(
         &mut self,
         tables: &Tables,
@@ -136,7 +136,8 @@ impl AssignmentSet {
         (changes.len() > 0).then(|| self.message(Type::Incremental, changes))
     }
 
-    /// The tasks of the last message that must be sent again, each when it reaches a state.
+    /// Takes the tasks of the last message that must be sent again, each with the state that
+    /// triggers the resend.
     pub fn take_resends(&mut self) -> Vec<(TaskId, TaskState)> {
         std::mem::take(&mut self.resends)
     }
@@ -230,8 +231,8 @@ impl AssignmentSet {
     }
 }
 
-/// The tasks that a node must know: those that were assigned to it, ended ones too. Only
-/// Docker 1.12 asks for this list. It does not wait in READY, so it always gets the additions.
+/// Returns all tasks that were assigned to a node, including ended ones. Only Docker 1.12 asks for
+/// this list. That version does not wait in READY, so its tasks always include the additions.
 pub(super) fn tasks(tables: &Tables, node: &NodeId) -> Vec<Task> {
     let assigned = |task: &&Arc<Task>| state(task) >= TaskState::Assigned as i32;
     tables

@@ -36,7 +36,8 @@ struct AssignmentStream {
     queue: Arc<AssignmentQueue>,
     /// Changes that did not fit into the last message.
     left: Dirty,
-    /// When the last message was sent, as a time of the leadership; `None` before the first.
+    /// When the last message was sent, counted from the start of the leadership. `None` before the
+    /// first.
     sent: Option<Duration>,
     /// Whether it holds a permit of [`super::unanswered`] for its next message.
     has_permit: bool,
@@ -280,7 +281,7 @@ pub(super) fn assignments(
     )
 }
 
-/// The tasks of the session's node, complete in each message, for agents that do not support
+/// Streams the full list of the node's tasks in each message, for agents that do not support
 /// assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;

@@ -15,15 +15,15 @@ use super::timing::RECONNECT_TIMEOUT;
 /// Up to this many silent nodes are no mass failure, unless they are all nodes: restarting their
 /// tasks overloads nothing.
 const FEW_MAX: usize = 10;
-/// With at least this many nodes, the silence of all of them is more likely a fault of the leader's
-/// network.
+/// The minimum number of nodes at which the silence of all of them is more likely a fault of the
+/// leader's network.
 const ALL_MIN: usize = 3;
 /// While most nodes are silent, the rate of declaring them down is divided by this.
 const MOST_SLOWDOWN: f64 = 10.0;
 /// The minimum rate, in nodes a minute, so that any swarm repairs itself in the end.
 const PER_MINUTE_MIN: f64 = 1.0;
-/// If this many nodes are silent and as many have just reconnected, the silent ones are probably
-/// queued behind them.
+/// The threshold for assuming a backlog. If this many nodes are silent and as many have just
+/// reconnected, the silent ones are probably queued behind them.
 const RECONNECTING_MIN: usize = 30;
 /// Timeout for waiting for them, because some nodes may reconnect all the time.
 const RECONNECTING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -35,7 +35,7 @@ pub struct NodeCounts {
     pub nodes: usize,
     /// The number of those `nodes` that are overdue, silent, or were declared down recently.
     pub silent: usize,
-    /// Those that have just registered, and had not failed.
+    /// The number of nodes that have just registered and had not failed.
     pub returned: usize,
 }
 
@@ -86,8 +86,8 @@ pub struct Brake {
 }
 
 impl Brake {
-    /// How many of the silent nodes may be declared down at `now`, and why no more. Report with
-    /// [`lost`](Self::lost) how many were.
+    /// Returns how many of the silent nodes may be declared down at `now`, and why the others may
+    /// not. Call [`lost`](Self::lost) with the number that actually were.
     pub fn allows(
         &mut self,
         now: Duration,

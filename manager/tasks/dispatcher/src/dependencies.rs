@@ -118,7 +118,7 @@ impl Dependency {
     }
 }
 
-/// The references of a task, without duplicates.
+/// Returns the secrets and configs that a task refers to, without duplicates.
 pub fn of_task(task: &Task) -> Vec<Dependency> {
     let secret = |id: &str| id.parse().ok().map(Dependency::Secret);
     let config = |id: &str| id.parse().ok().map(Dependency::Config);
@@ -140,7 +140,7 @@ pub fn of_task(task: &Task) -> Vec<Dependency> {
     found
 }
 
-/// The secrets that a volume's plugin needs on the node, each once.
+/// Returns the secrets that a volume's plugin needs on the node, without duplicates.
 pub fn of_volume(volume: &Volume) -> Vec<Dependency> {
     let secrets = volume.spec.iter().flat_map(|spec| &spec.secrets);
     let mut found: Vec<_> =

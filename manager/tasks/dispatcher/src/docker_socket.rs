@@ -14,7 +14,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// Where a daemon serves Docker's API by default.
+/// The default path of the socket on which `skepd` serves the Docker API.
 const DEFAULT_SOCKET: &str = "/run/skep/docker.sock";
 
 /// Replaces the source of the task's mounts of Docker's socket.

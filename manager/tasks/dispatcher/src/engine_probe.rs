@@ -55,7 +55,7 @@ const UNKNOWN: u8 = 4;
 const PROBING: u8 = 5;
 
 impl EnginePort {
-    /// The state for a new session. A node without an engine has no port.
+    /// Creates the port's state for a new session. A node without an engine has no port.
     pub fn new(has_engine: bool) -> EnginePort {
         EnginePort(AtomicU8::new(if has_engine { NEW } else { UNKNOWN }))
     }

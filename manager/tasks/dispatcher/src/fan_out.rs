@@ -95,8 +95,8 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
     }
 }
 
-/// The nodes to notify of a task's change. A node's own report is not sent back to it, but the end
-/// of a task releases its secrets and configs.
+/// Returns the nodes to notify of a task's change. A node's own status report is not sent back to
+/// it, unless the task has ended, which releases its secrets and configs.
 pub(super) fn affected_nodes<'a>(
     old: Option<&'a Task>,
     new: Option<&'a Task>,

@@ -25,10 +25,10 @@ use super::{node_state::NodeChange, sessions::Session};
 /// A heartbeat that comes earlier may have been sent before the keys arrived.
 const DELIVERY_DELAY: Duration = Duration::from_secs(1);
 
-/// The keys of a step, as a session message has them.
+/// Returns the network keys of a rotation step, in the form that a session message carries.
 ///
-/// Retired keys are not stored. An engine keeps the value that it has for a key, and one that it
-/// lacks is removed again in a later step. So any value will do that is unique and secret.
+/// Retired keys are not stored. An engine keeps the value that it already has for a key, and a key
+/// that it lacks is removed again in a later step. So any unique and secret value will do.
 pub fn keys(tables: &Tables, step: &[NetworkKeyId]) -> Vec<EncryptionKey> {
     let current = current(tables);
     let key_for = |id: &NetworkKeyId| {

@@ -124,12 +124,13 @@ impl Leadership {
         (Arc::new(leadership), queue)
     }
 
-    /// The time in which this manager could receive heartbeats since the leadership began.
+    /// Returns for how long this manager has been able to receive heartbeats since the leadership
+    /// began.
     pub fn listened(&self) -> Duration {
         self.listening_time.now()
     }
 
-    /// The time since the leadership began.
+    /// Returns the time since the leadership began.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
@@ -226,10 +227,10 @@ impl Leadership {
         session
     }
 
-    /// The node's session with this ID, which an earlier leader opened.
+    /// Resumes the node's session with this ID, which an earlier leader opened.
     ///
-    /// That shows only that the node is still connected to a manager. Until its next heartbeat it
-    /// has the deadline of the nodes that have not registered.
+    /// A resumed session shows only that the node is still connected to a manager. Until its next
+    /// heartbeat, the node has the same deadline as nodes that have not registered.
     pub fn resume(&self, node: NodeId, id: &str, addr: &str) -> Result<Arc<Session>, Status> {
         let view = self.store.view();
         let stored = view.get::<Node>(&node).ok_or(End::NotRegistered)?;
@@ -284,8 +285,8 @@ impl Leadership {
         Ok(session)
     }
 
-    /// The node's session; `None` if it may be waiting for its turn to resume one. If its call were
-    /// refused, it would connect again.
+    /// Returns the node's session, or `None` if the node may be waiting for its turn to resume one.
+    /// Refusing its call in that case would make it reconnect.
     pub fn session_or_former(
         &self,
         node: &NodeId,
@@ -337,7 +338,7 @@ impl Leadership {
         let _ = self.writes.send(write).await;
     }
 
-    /// The node was removed from the cluster.
+    /// Ends the session of a node that was removed from the cluster, and drops all state about it.
     pub fn removed(&self, node: &NodeId) {
         self.sessions.end(node, End::NotRegistered);
         self.liveness.lock().forget(node);
@@ -353,7 +354,8 @@ impl Leadership {
         self.metrics.held_nodes.set(0);
     }
 
-    /// When the reconnect storm ends unless more nodes register; `None` if there is none.
+    /// Returns when the reconnect storm ends unless more nodes register, or `None` if there is no
+    /// storm.
     pub fn storm_end(&self) -> Option<Duration> {
         self.storm.lock().end(self.now())
     }
@@ -372,7 +374,7 @@ impl Leadership {
         liveness.extend_deadlines(now + RECONNECT_TIMEOUT);
     }
 
-    /// The heartbeat period.
+    /// Returns the current heartbeat period.
     pub fn period(&self) -> Duration {
         Duration::from_millis(self.period_ms.load(Ordering::Relaxed))
     }
@@ -395,13 +397,13 @@ impl Leadership {
     }
 }
 
-/// The heartbeat period for the cluster's settings and size.
+/// Computes the heartbeat period from the cluster's settings and size.
 fn period_of(tables: &Tables) -> Duration {
     let configured = configured_period(cluster::get(tables).map(|cluster| &**cluster));
     period_for(configured, tables.count::<Node>())
 }
 
-/// The initial liveness of all nodes.
+/// Builds the liveness state of all nodes at the start of a leadership.
 fn initial_liveness(tables: &Tables) -> Liveness {
     let grace = period_of(tables) * UNKNOWN_GRACE_PERIODS;
     let mut liveness = Liveness::default();

@@ -124,12 +124,12 @@ impl DispatcherService {
         DispatcherService { inner: Arc::new(Inner { config, leadership, began, next_seed }) }
     }
 
-    /// The metrics.
+    /// Returns the dispatcher's metrics.
     pub fn metrics(&self) -> &DispatcherMetrics {
         &self.inner.config.metrics
     }
 
-    /// How many nodes are in session with this manager.
+    /// Returns the number of nodes that have a session with this manager.
     pub fn session_count(&self) -> usize {
         self.inner.leadership.load().as_ref().map_or(0, |leadership| leadership.sessions.len())
     }
@@ -147,8 +147,8 @@ impl DispatcherService {
         leadership.ok_or_else(|| Status::aborted("dispatcher is stopped"))
     }
 
-    /// Like [`leadership`](Self::leadership), but waits for a new leader to start serving. A
-    /// refused node would back off for longer.
+    /// Returns the leadership like [`leadership`](Self::leadership), but waits for a new leader to
+    /// start serving. A refused node would back off for longer than that takes.
     async fn leadership_soon(&self) -> Result<Arc<Leadership>, Status> {
         if let Ok(leadership) = self.leadership() {
             return Ok(leadership);

@@ -33,13 +33,14 @@ use super::{
     timing::{ORPHANED_AFTER, RECENT_LOSS_WINDOW, RECONNECT_TIMEOUT, reconnect_timeout},
 };
 
-/// How often nodes that the brake holds are looked at again. Each time, all nodes are counted.
+/// The interval at which nodes held by the brake are reconsidered. Each pass counts all nodes.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// After an extension for reconnecting nodes, there is none for this many times its duration. So
 /// flapping nodes delay the detection of failures for at most a third of the time.
 const EXTENSION_COOLDOWN_FACTOR: u32 = 2;
 
-/// When a session's next heartbeat is missing, and when the session expires without one.
+/// The times at which a session's next heartbeat is overdue, and at which the session expires
+/// without it.
 #[derive(Debug, Default)]
 pub struct HeartbeatDeadline {
     overdue_ms: AtomicU64,
@@ -60,12 +61,12 @@ impl HeartbeatDeadline {
         self.deadline_ms.store(millis(deadline), Ordering::Relaxed);
     }
 
-    /// The next heartbeat is missing from `now` on.
+    /// Marks the next heartbeat as overdue from `now` on.
     pub fn missing(&self, now: Duration) {
         self.overdue_ms.store(millis(now), Ordering::Relaxed);
     }
 
-    /// The session lasts for at least `grace` after a heartbeat is missing, unless its node is
+    /// Extends the session to at least `grace` after its heartbeat is overdue, unless its node is
     /// known to be gone.
     pub fn prolong(&self, grace: Duration) {
         let overdue = self.overdue_ms.load(Ordering::Relaxed);
@@ -87,20 +88,20 @@ impl HeartbeatDeadline {
 /// The liveness of a node.
 #[derive(Clone, Debug)]
 enum NodeState {
-    /// Not registered with this leader yet.
+    /// The node has not registered with this leader yet.
     Unknown { deadline: u64 },
     /// A session is being opened.
     Registering { deadline: u64 },
     /// In session.
     Live { session: SessionId, heartbeat: Arc<HeartbeatDeadline> },
-    /// Its deadline has expired, and it is not declared down yet.
+    /// The node's deadline has expired, but it is not declared down yet.
     Silent { registered: bool },
     /// Down. It counts as part of a mass failure for a while.
     Down { recent_until: u64, orphaned_at: u64 },
 }
 
 impl NodeState {
-    /// When the state expires. `None` for silent nodes: they have their own queue.
+    /// Returns when this state expires, or `None` for silent nodes, which have their own queue.
     fn deadline(&self) -> Option<u64> {
         match self {
             NodeState::Unknown { deadline } | NodeState::Registering { deadline } => {
@@ -173,12 +174,13 @@ struct Watched {
 }
 
 impl Liveness {
-    /// The node is silent unless it registers by `deadline`.
+    /// Records that the node has not registered yet. It becomes silent unless it registers by
+    /// `deadline`.
     pub fn unknown(&mut self, node: NodeId, deadline: Duration) {
         self.set(node, NodeState::Unknown { deadline: millis(deadline) });
     }
 
-    /// The node is registering, and is silent unless it succeeds within `grace`.
+    /// Records that the node is registering. It becomes silent unless it succeeds within `grace`.
     pub fn registering(&mut self, node: NodeId, now: Duration, grace: Duration) {
         // If one node reconnects after a mass failure, others are likely to follow, so they get
         // time for it.
@@ -197,12 +199,12 @@ impl Liveness {
         self.set(node, NodeState::Registering { deadline: millis(now + grace) });
     }
 
-    /// The node is in session, until the heartbeat's deadline.
+    /// Records that the node has a session, which lasts until the heartbeat deadline.
     pub fn live(&mut self, node: NodeId, session: SessionId, heartbeat: Arc<HeartbeatDeadline>) {
         self.set(node, NodeState::Live { session, heartbeat });
     }
 
-    /// The node was down when the leadership began.
+    /// Records that the node was already down when the leadership began.
     pub fn down_before(&mut self, node: NodeId) {
         let orphaned_at = millis(long_timers::scaled(ORPHANED_AFTER));
         self.set(node, NodeState::Down { recent_until: 0, orphaned_at });
@@ -227,7 +229,7 @@ impl Liveness {
         }
     }
 
-    /// The node is no longer part of the cluster.
+    /// Stops tracking a node that is no longer part of the cluster.
     pub fn forget(&mut self, node: &NodeId) {
         self.nodes.remove(node);
     }
@@ -243,7 +245,7 @@ impl Liveness {
         now < self.extended_until
     }
 
-    /// The nodes that have not registered with this leader yet.
+    /// Returns the nodes that have not registered with this leader yet, sorted.
     pub fn still_unknown(&self) -> Vec<NodeId> {
         let mut nodes: Vec<_> = self
             .nodes
@@ -260,7 +262,7 @@ impl Liveness {
         self.nodes.get(node).is_some_and(|w| matches!(w.state, NodeState::Unknown { .. }))
     }
 
-    /// The session whose heartbeats are watched.
+    /// Returns the node's session whose heartbeats are being tracked.
     pub fn session_of(&self, node: &NodeId) -> Option<SessionId> {
         match &self.nodes.get(node)?.state {
             NodeState::Live { session, .. } => Some(*session),
@@ -268,17 +270,17 @@ impl Liveness {
         }
     }
 
-    /// The node is silent, and not declared down.
+    /// Returns whether the node is silent but not yet declared down.
     pub fn is_silent(&self, node: &NodeId) -> bool {
         self.nodes.get(node).is_some_and(|w| matches!(w.state, NodeState::Silent { .. }))
     }
 
-    /// The node is down.
+    /// Returns whether the node has been declared down.
     pub fn is_down(&self, node: &NodeId) -> bool {
         self.nodes.get(node).is_some_and(|w| matches!(w.state, NodeState::Down { .. }))
     }
 
-    /// How many silent nodes are not declared down.
+    /// Returns the number of silent nodes that are not yet declared down.
     pub fn held(&self) -> usize {
         self.silent.iter().filter(|(node, number, _)| self.is_queued_as(node, *number)).count()
     }
@@ -314,8 +316,8 @@ impl Liveness {
         expired
     }
 
-    /// The node at the head of the queue, if its deadline has passed. Heartbeats do not touch the
-    /// queue, so this first moves the entries whose deadlines they have extended.
+    /// Returns the node at the head of the queue if its deadline has passed. Heartbeats do not
+    /// update the queue, so this first requeues the entries whose deadlines they have extended.
     fn first_expired(&mut self, now: Duration) -> Option<NodeId> {
         loop {
             let Reverse((at, number, node)) = *self.queue.peek()?;

@@ -27,7 +27,7 @@ pub enum NodeChange {
     Ready {
         /// The new description; `None` keeps the stored one.
         description: Option<NodeDescription>,
-        /// Its IP address; empty keeps the stored one.
+        /// The node's IP address. If empty, the stored address is kept.
         addr: String,
     },
     /// The node has not registered with this leader yet.
@@ -38,7 +38,7 @@ pub enum NodeChange {
     Down(&'static str),
 }
 
-/// The changed node; `None` if nothing changes.
+/// Returns the node with `change` applied, or `None` if that changes nothing.
 pub fn changed(node: &Node, change: &NodeChange) -> Option<Node> {
     let old = node.status.clone().unwrap_or_default();
     let status = match change {
@@ -64,8 +64,8 @@ pub fn changed(node: &Node, change: &NodeChange) -> Option<Node> {
     Some(Node { status: Some(status), description, ..node.clone() })
 }
 
-/// The task as orphaned, because its node has been down for too long. `None` if the task is not on
-/// a worker.
+/// Returns the task marked as orphaned, for when its node has been down for too long. Returns
+/// `None` if the task is not on a worker.
 pub fn orphaned(task: &Task) -> Option<Task> {
     is_on_worker(task).then(|| {
         let mut orphaned = task.clone();

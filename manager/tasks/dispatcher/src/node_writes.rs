@@ -22,8 +22,8 @@ use super::{
 /// ends.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a burst of writes is gathered: short compared with a round trip and an fsync, and
-/// enough for hundreds to arrive.
+/// How long to collect writes into one batch. This is short compared with a round trip and an
+/// fsync, yet long enough for hundreds to arrive.
 const GATHER_DELAY: Duration = Duration::from_millis(10);
 
 /// A change of a node to write.

@@ -84,7 +84,7 @@ impl MessageRate {
         idle_at.min(first_change + gathering * SCHEDULER_WAIT_FACTOR)
     }
 
-    /// The time for the next message, which must then be sent.
+    /// Reserves and returns the time for the next message. The caller must then send it.
     pub fn next_slot(&self, now: Duration) -> Duration {
         self.slots.lock().next(now)
     }

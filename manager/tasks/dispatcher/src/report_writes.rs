@@ -201,7 +201,7 @@ fn was_node_away(leadership: &Leadership, task: &Task, now: &Timestamp) -> bool 
     age.is_some_and(|age| age <= FIRST_REPORTS_TIMEOUT && age < silent_for)
 }
 
-/// The time between two timestamps; zero if the clock went back.
+/// Returns the time between two timestamps, or zero if the clock went backwards.
 fn between(from: &Timestamp, to: &Timestamp) -> Duration {
     let nanos = |t: &Timestamp| i128::from(t.seconds) * 1_000_000_000 + i128::from(t.nanos);
     let nanos = u64::try_from((nanos(to) - nanos(from)).max(0)).unwrap_or(u64::MAX);

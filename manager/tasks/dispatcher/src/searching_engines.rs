@@ -48,8 +48,8 @@ async fn extend_if_alive(leadership: &Leadership, node: NodeId, addr: IpAddr, gr
     }
 }
 
-/// The engines that have not registered. If another engine has registered from the same address,
-/// the port is its own: the machine has joined again as a new node.
+/// Returns the engines that have not registered. An engine is left out if another one has
+/// registered from its address: the machine has then rejoined as a new node, which owns the port.
 fn missing_engines(leadership: &Leadership) -> Vec<(NodeId, IpAddr)> {
     let (view, unknown) = (leadership.store.view(), leadership.liveness.lock().still_unknown());
     let engines = view.all::<Node>().filter(|node| !has_no_engine(node.description.as_ref()));

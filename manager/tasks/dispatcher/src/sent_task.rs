@@ -70,7 +70,8 @@ impl SentTask {
     }
 }
 
-/// The task without the labels that can change. One that is leaving keeps running.
+/// Returns the task without the labels that can change. A task that is leaving gets the desired
+/// state `Running`, so that it keeps running.
 pub fn final_form(stored: &Task) -> Task {
     let mut task = stored.clone();
     if let Some(annotations) = &mut task.annotations {
@@ -98,7 +99,7 @@ fn is_about_to_run(task: &Task) -> bool {
         && state(task) < TaskState::Running as i32
 }
 
-/// The desired state with which a stream tells the engine to start the task.
+/// Returns the desired state with which a stream tells the engine to start the task.
 fn start_state(tables: &Tables, task: &Task, is_first_message: bool) -> TaskState {
     // An earlier leader has started it, in a form that is not known.
     if state(task) == TaskState::Starting as i32 {

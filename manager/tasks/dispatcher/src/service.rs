@@ -203,7 +203,7 @@ impl Dispatcher for DispatcherService {
     }
 }
 
-/// The manager that has forwarded the call.
+/// Returns the manager that forwarded the call, if any.
 pub(super) fn forwarder<T>(request: &Request<T>) -> Option<Arc<str>> {
     match &request.extensions().get::<Caller>()?.kind {
         CallerKind::Forwarded { by } => Some(by.clone()),
@@ -211,7 +211,7 @@ pub(super) fn forwarder<T>(request: &Request<T>) -> Option<Arc<str>> {
     }
 }
 
-/// The calling node and its IP address, as the gateway determined them.
+/// Returns the calling node and its IP address, as determined by the gateway.
 pub fn calling_node<T>(request: &Request<T>) -> Result<(NodeId, String), Status> {
     let caller = request
         .extensions()

@@ -44,7 +44,8 @@ impl ClusterInfo {
         }
     }
 
-    /// The message to one node in its session. It lacks the addresses that the engine is to drop.
+    /// Builds the session message for one node. It omits released attachments, so that the engine
+    /// drops their addresses.
     pub fn message(&self, session: &SessionId, node: &Node) -> SessionMessage {
         let mut node = node.clone();
         node.attachments.retain(|attachment| !skep_allocator::is_released(attachment));

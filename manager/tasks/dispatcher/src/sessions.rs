@@ -38,7 +38,7 @@ pub enum End {
 }
 
 impl From<End> for Status {
-    /// The codes and texts that SwarmKit's agents know.
+    /// Converts the reason to the status code and text that SwarmKit's agents expect.
     fn from(end: End) -> Status {
         match end {
             End::Superseded => Status::invalid_argument("session invalid"),
@@ -127,7 +127,7 @@ impl Session {
         self.heartbeat_received.notify_waiters();
     }
 
-    /// The number of heartbeats so far.
+    /// Returns the number of heartbeats received so far.
     pub fn heartbeat_count(&self) -> u64 {
         self.heartbeat_count.load(Relaxed)
     }
@@ -148,7 +148,7 @@ impl Session {
         OpenStream(self.clone())
     }
 
-    /// The signal for the session's streams.
+    /// Subscribes to the signal that wakes the session's streams.
     pub fn signal(&self) -> watch::Receiver<Signal> {
         self.signal.subscribe()
     }
@@ -205,8 +205,8 @@ impl Sessions {
         }
     }
 
-    /// The node's session, if it has this id. The errors are SwarmKit's: `NotFound` without a
-    /// session, `InvalidArgument` for another one.
+    /// Returns the node's session if it has this ID. The errors match SwarmKit's: `NotFound` if the
+    /// node has no session, and `InvalidArgument` if it has a different one.
     pub fn check(&self, node: &NodeId, session: &str) -> Result<Arc<Session>, Status> {
         match self.by_node.get(node) {
             None => Err(End::NotRegistered.into()),
@@ -215,7 +215,7 @@ impl Sessions {
         }
     }
 
-    /// The node's session.
+    /// Returns the node's session, if it has one.
     pub fn of(&self, node: &NodeId) -> Option<Arc<Session>> {
         self.by_node.get(node).map(|session| session.clone())
     }
@@ -242,7 +242,7 @@ impl Sessions {
         }
     }
 
-    /// The node object changed.
+    /// Notifies the node's session that the node object has changed.
     pub fn node_changed(&self, node: &NodeId) {
         if let Some(session) = self.by_node.get(node) {
             session.signal.send_modify(|signal| signal.node += 1);
@@ -283,7 +283,7 @@ impl Sessions {
         self.by_node.iter().for_each(|session| each(&session));
     }
 
-    /// The number of sessions.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.by_node.len()
     }

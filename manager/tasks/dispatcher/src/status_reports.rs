@@ -73,7 +73,7 @@ impl Reports {
         self.unpublished.extend(batch.released);
     }
 
-    /// The number of queued reports.
+    /// Returns the number of queued reports.
     #[cfg(test)]
     fn len(&self) -> usize {
         self.transient.len() + self.ready.len() + self.unpublished.len()
@@ -118,7 +118,7 @@ fn undoes_completion(old: &TaskStatus, new: &TaskStatus) -> bool {
     old.state() == TaskState::Complete && new.state() != TaskState::Complete
 }
 
-/// The status with texts of bounded length.
+/// Truncates the status's message and error to the maximum length.
 pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     for text in [&mut status.message, &mut status.err] {
         if text.len() > STATUS_TEXT_BYTES_MAX {
@@ -129,8 +129,9 @@ pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     status
 }
 
-/// For a task that was rejected for an image of the swarm, the likely cause is known. The words
-/// around the image's name do not count: since 29.7 they are those of the pull's own error.
+/// Adds advice to the error of a task that was rejected because of an image stored in the swarm.
+/// Only the image's name is matched, because since Docker 29.7 the surrounding text is the pull's
+/// own error.
 pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h str) -> TaskStatus {
     if status.state() == TaskState::Rejected
         && status.err.contains(&format!("{}/", swarm_images::HOST))
@@ -141,10 +142,11 @@ pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h s
     status
 }
 
-/// The task with the reported status, signed and dated; `None` if nothing changes.
+/// Returns the task with the reported status, stamped with who applied it and when. Returns `None`
+/// if nothing changes.
 ///
-/// The times stay those at which the task reached its state, or ended. Engines send a status again
-/// with the current time, and decisions rest on when a task started and when it crashed.
+/// The timestamps remain those at which the task reached its state, or ended. Engines resend a
+/// status with the current time, but decisions depend on when a task started and when it crashed.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
     let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
     if is_final || !is_new_status(task, reported) {

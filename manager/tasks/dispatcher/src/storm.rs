@@ -28,7 +28,7 @@ impl Storm {
         self.drained_at = full.min(self.drained_at.max(now) + time_for(1, NORMAL_PER_SECOND));
     }
 
-    /// When the storm ends unless more nodes register; `None` if there is none.
+    /// Returns when the storm ends unless more nodes register, or `None` if there is no storm.
     pub fn end(&self, now: Duration) -> Option<Duration> {
         self.drained_at
             .checked_sub(time_for(EXCESS_MAX, NORMAL_PER_SECOND))
@@ -40,7 +40,7 @@ impl Storm {
 mod tests {
     use super::*;
 
-    /// How long the storm lasts after so many registrations at this rate.
+    /// Returns how much longer the storm lasts after `nodes` registrations at this rate.
     fn rest(nodes: usize, per_second: u32) -> Option<Duration> {
         let mut storm = Storm::default();
         (1..=nodes).for_each(|node| storm.count(time_for(node, per_second)));

@@ -35,8 +35,9 @@ pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 pub const REGISTRATIONS_PER_SECOND: u32 = 1_000;
 /// How long a session's first assignments wait for the end of a reconnect storm.
 pub const STORM_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// For this many heartbeat periods a new leader resumes the sessions of the last one, and answers
-/// calls in them. A node that is refused one period later still has half of its grace.
+/// The number of heartbeat periods for which a new leader resumes the previous leader's sessions
+/// and answers calls in them. A node that is refused one period later still has half of its grace
+/// period.
 pub const FORMER_SESSION_PERIODS: u32 = 2;
 /// Timeout of the quorum check before a sweep. Without a quorum no node expires.
 pub const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,8 +51,8 @@ pub const REGISTRATIONS_MAX: u32 = 3;
 pub const REGISTRATION_WINDOW: Duration = Duration::from_secs(8);
 /// How long a node is down before its tasks are orphaned.
 pub const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often expired nodes are looked for: far below the shortest sensible grace, and cheap on an
-/// idle machine.
+/// The interval between scans for expired nodes. It is far below the shortest sensible grace
+/// period, and cheap on an idle machine.
 pub const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 /// How long reports of transient states are delayed, to combine several into one write (SwarmKit
 /// delays all reports as long).
@@ -98,7 +99,8 @@ pub const KEYS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The weight of each manager in session messages (SwarmKit's).
 pub const MANAGER_WEIGHT: i64 = 10;
 
-/// The heartbeat period to hand out: the configured one, off by up to the jitter.
+/// Returns the heartbeat period to give to a node: `period` plus or minus a random amount of up to
+/// `jitter`.
 pub fn jittered(period: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
     // At least half of the configured period, however short that is.
     let jitter = jitter.min(period / 2);
@@ -113,32 +115,34 @@ pub fn to_slot(now: Duration, period: Duration) -> Duration {
     period - Duration::from_micros(u64::try_from(past_slot).unwrap_or(0))
 }
 
-/// The heartbeat period for a cluster of this size: the configured one, or longer for many nodes.
+/// Returns the heartbeat period for a cluster of this size: the configured one, or a longer one if
+/// there are many nodes.
 pub fn period_for(configured: Duration, nodes: usize) -> Duration {
     configured.max(time_for(nodes, HEARTBEATS_PER_SECOND_MAX))
 }
 
-/// How long after a heartbeat the next one is missing.
+/// Returns how long after a heartbeat the next one is overdue.
 pub fn overdue_after(period: Duration) -> Duration {
     period + HEARTBEAT_TOLERANCE.min(period / 2)
 }
 
-/// How long this many nodes need to reconnect after losing their sessions.
+/// Returns how long this many nodes need to reconnect after losing their sessions.
 pub fn reconnect_timeout(nodes: usize) -> Duration {
     RECONNECT_TIMEOUT + time_for(nodes, REGISTRATIONS_PER_SECOND)
 }
 
-/// When a new leader records which nodes have not registered.
+/// Returns how long a new leader waits before it records which nodes have not registered.
 pub fn unknown_record_delay(nodes: usize) -> Duration {
     UNKNOWN_RECORD_DELAY + time_for(nodes, REGISTRATIONS_PER_SECOND)
 }
 
-/// How long this many nodes take at this rate.
+/// Returns how long it takes to process `nodes` nodes at this rate.
 pub fn time_for(nodes: usize, per_second: u32) -> Duration {
     Duration::from_secs(1).saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)) / per_second
 }
 
-/// The cluster's heartbeat period, or the default if it is absent, negative or zero.
+/// Returns the cluster's configured heartbeat period, or the default if it is absent, negative or
+/// zero.
 pub fn configured_period(cluster: Option<&skep_proto::swarmkit::Cluster>) -> Duration {
     cluster
         .and_then(|c| c.spec.as_ref())

@@ -17,7 +17,8 @@ use skep_store::{Tables, Tx};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     Mount,
-    /// Also for a node that never got the volume, because its report is needed.
+    /// The node must unmount the volume. This also goes to a node that never got the volume,
+    /// because its report is needed.
     Unmount,
 }
 

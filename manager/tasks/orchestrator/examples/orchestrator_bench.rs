@@ -39,7 +39,7 @@ const STATES: [TaskState; 6] = [
     TaskState::Running,
 ];
 
-/// The time that a thread has run.
+/// Returns the CPU time that a thread has used.
 fn cpu_time(thread: &str) -> Duration {
     let text = std::fs::read_to_string(format!("/proc/self/task/{thread}/schedstat"));
     let nanos = text.ok().and_then(|text| text.split(' ').next()?.parse().ok());

@@ -67,7 +67,7 @@ pub(super) enum Action {
 }
 
 impl Action {
-    /// The service that the action concerns, if it names one.
+    /// Returns the service that the action concerns, if it names one.
     pub(super) fn service(&self) -> Option<ServiceId> {
         match self {
             Action::Reconcile(at)
@@ -268,8 +268,8 @@ fn vacate(tx: &mut Tx, cache: &AllocationCache, at: SlotId) -> Result<ActionOutc
     Ok(ActionOutcome { more, ..ActionOutcome::default() })
 }
 
-/// As many of these changes of stored tasks as go into one part, at least one; and whether some are
-/// left.
+/// Returns as many of these changes to stored tasks as fit into one batch (at least one), and
+/// whether any are left over.
 fn first_batch(tx: &Tx, mut changes: Vec<Change>) -> (Vec<Change>, bool) {
     let mut bytes = 0;
     let fits = |change: &Change| {

@@ -16,8 +16,8 @@ use super::{
 pub(super) const PASS_ACTIONS_MAX: usize = 2_000;
 
 impl ReconcileState {
-    /// The next actions, most urgent first: keeping services up, then growing them, then cleaning
-    /// up.
+    /// Takes the next actions, most urgent first: keeping services up, then scaling them up, then
+    /// cleaning up.
     pub(super) fn take(&mut self, now: UnixMicros) -> Vec<Action> {
         // The nodes of sticky slots are recorded before any of their tasks can be deleted.
         if !self.unrecorded.is_empty() {

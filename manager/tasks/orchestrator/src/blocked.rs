@@ -22,11 +22,11 @@ use super::{
     update::machine::TaskEvent,
 };
 
-/// How long a new task may search for a node before this check: longer than a short network outage,
-/// and than other tasks take to stop.
+/// How long a new task may wait for a node before it is checked for being blocked. This is longer
+/// than a short network outage, and longer than other tasks take to stop.
 const START_WAIT: Duration = Duration::from_secs(10);
 
-/// The other wanted tasks in the task's slot.
+/// Returns the other wanted tasks in the task's slot.
 pub fn predecessors(tables: &Tables, task: &Task) -> Vec<Arc<Task>> {
     let at = tables.get_text::<Service>(&task.service_id).and_then(|service| {
         Some(SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? })

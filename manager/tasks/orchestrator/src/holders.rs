@@ -19,8 +19,8 @@ use super::{
     unix_micros::UnixMicros,
 };
 
-/// The tasks that hold a slot: the wanted ones, or else the last one if it is not replaced. `tasks`
-/// are all tasks of the slot, oldest first.
+/// Returns the tasks that occupy a slot: the wanted ones, or else the last one if it will not be
+/// replaced. `tasks` are all tasks of the slot, oldest first.
 pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
     let wanted: Vec<_> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
     if !wanted.is_empty() {
@@ -41,8 +41,8 @@ pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
         && last_task(tasks).is_some_and(|last| is_rolled_back(service, last, tasks))
 }
 
-/// The last task of a slot that has used up its attempts, and gets new ones with the same
-/// containers.
+/// Returns the slot's last task if it has used up its restart attempts, but gets new attempts with
+/// the same containers because other settings have changed.
 pub(super) fn retried_task<'a>(
     service: &Service,
     tasks: &[&'a Arc<Task>],
@@ -76,8 +76,8 @@ pub(super) fn has_no_attempt_left(service: &Service, tasks: &[&Arc<Task>]) -> bo
         && !may_restart(newest, tasks)
 }
 
-/// The newest task that is not being removed. A successor that has never run does not count,
-/// because its predecessor has outlived it.
+/// Returns the newest task that is not being removed. A successor that has never run does not
+/// count, because its predecessor has outlived it.
 pub(super) fn last_task<'a>(tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
     let counts =
         |task: &&Arc<Task>| task.desired_state < TaskState::Remove as i32 && !has_never_run(task);

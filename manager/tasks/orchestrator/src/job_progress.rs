@@ -29,7 +29,7 @@ pub(super) enum CompletionState {
 /// One run of a job.
 #[derive(Clone, Debug)]
 pub(super) struct JobProgress {
-    /// Which run.
+    /// The run of the job that this progress belongs to.
     pub iteration: Option<Version>,
     marks: Vec<CompletionState>,
     under_way: usize,
@@ -39,7 +39,8 @@ pub(super) struct JobProgress {
 }
 
 impl JobProgress {
-    /// The service's current run, with nothing started; `None` if it is not a replicated job.
+    /// Creates empty progress for the service's current run. Returns `None` if the service is not a
+    /// replicated job.
     pub(super) fn of(service: &Service) -> Option<JobProgress> {
         let Some(Mode::ReplicatedJob(job)) = service.spec.as_ref()?.mode else { return None };
         let ReplicatedJob { max_concurrent, total_completions } = job;
@@ -89,7 +90,7 @@ impl JobProgress {
     }
 }
 
-/// Where a completion stands by its tasks, the oldest first.
+/// Derives the state of one completion from its tasks, which are ordered oldest first.
 pub(super) fn mark(tasks: &[&Arc<Task>]) -> CompletionState {
     let done = |task: &&Arc<Task>| state(task) == TaskState::Complete as i32;
     if tasks.iter().any(done) {

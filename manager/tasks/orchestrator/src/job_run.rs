@@ -27,7 +27,7 @@ pub enum RunResult {
     Failed(Arc<Task>),
 }
 
-/// The result of the job's current run; `None` while it has tasks to run.
+/// Returns the result of the job's current run, or `None` while it still has tasks to run.
 pub fn run_result(tables: &Tables, job: &Service) -> Option<RunResult> {
     let (mut ended, mut result) = (Vec::new(), RunResult::Succeeded);
     for (slot, tasks) in tasks_by_slot(tables, job.id.parse().ok()?, job) {
@@ -57,8 +57,8 @@ pub fn run_result(tables: &Tables, job: &Service) -> Option<RunResult> {
     is_over.then_some(result)
 }
 
-/// The desired state that a task of an earlier run gets; `None` if it stays as it is. A scheduled
-/// job keeps some runs for their logs.
+/// Returns the desired state for a task of an earlier run, or `None` to leave it unchanged. A
+/// scheduled job keeps some runs for their logs.
 pub(super) fn retired_state(tables: &Tables, job: &Service, task: &Task) -> Option<TaskState> {
     if task.desired_state >= TaskState::Remove as i32 {
         return None;

@@ -73,8 +73,9 @@ struct Rank {
     has_task_worked: bool,
 }
 
-/// The task with the newest spec that ran well in a slot. `tasks` are all of its tasks, oldest
-/// first. `None` also if the proof cannot be read, because any of them may be too old then.
+/// Returns the task with the newest spec that ran well in a slot. `tasks` are all tasks of the
+/// slot, oldest first. Also returns `None` if the record of the proven spec cannot be read, because
+/// then any task may be too old.
 pub(super) fn last_good_task<'a>(
     tables: &Tables,
     service: &Service,
@@ -184,7 +185,7 @@ impl<'a> LastGood<'a> {
         has_same_containers(&other.spec, &self.task.spec) && self.is_outdated(other)
     }
 
-    /// The service with that spec as its previous one.
+    /// Returns the service with the last good spec as its previous spec.
     pub(super) fn service(&self) -> Service {
         let (task, service) = (self.task, self.service);
         if self.is_previous() {
@@ -223,8 +224,9 @@ impl<'a> LastGood<'a> {
     }
 }
 
-/// The last good task of a node that an update of a global service gives up, together with a change
-/// of the containers. It stays until the update has completed, because the new ones may fail.
+/// Returns the last good task on a node that an update of a global service excludes while it also
+/// changes the containers. The task stays until the update has completed, because the new
+/// containers may fail.
 pub(super) fn on_excluded_node<'a>(
     tables: &'a Tables,
     service: &'a Service,
@@ -263,7 +265,7 @@ impl<'a> SlotState<'a> {
         LastGood::of(self.tables, self.service, &self.tasks, self.now.try_into().ok()?)
     }
 
-    /// The task that the history must keep, because the slot may need its spec.
+    /// Returns the task that must stay in the history, because the slot may need its spec.
     pub(super) fn needed_task(&self) -> Option<&'a Task> {
         let good = self.last_good()?;
         let wanted = self.wanted();

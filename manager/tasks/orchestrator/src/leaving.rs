@@ -21,7 +21,7 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-/// The label for a task that is about to be stopped; `None` if it stops at once.
+/// Returns the label that delays the stop of a task, or `None` if the task stops at once.
 pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)> {
     if !is_wanted(task) || state(task) != TaskState::Running as i32 {
         return None;
@@ -32,7 +32,7 @@ pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)
     Some((LEAVING_LABEL.to_owned(), duration_text(delay)))
 }
 
-/// How long the task is leaving; `None` if it is not.
+/// Returns how long the stop of a leaving task is delayed, or `None` if the task is not leaving.
 pub(super) fn delay(task: &Task) -> Option<Duration> {
     leaving::delay(task).map(|text| duration(text).unwrap_or_default().min(DRAIN_DELAY_MAX))
 }

@@ -58,7 +58,8 @@ pub(super) fn eligibility_for(source: TaskSource<'_>, node: Option<&Node>) -> El
     }
 }
 
-/// For a global job, which gets new tasks only where they can run at once.
+/// Returns whether a node is eligible for a global job. A job gets new tasks only where they can
+/// run at once.
 pub(super) fn job_eligibility(service: &Service, node: Option<&Node>) -> Eligibility {
     let Some(node) = node else { return Eligibility::NodeRemoved };
     if is_unavailable(Some(node)) {

@@ -186,8 +186,8 @@ fn known_is_job(known: Option<&TrackedService>) -> bool {
     known.is_some_and(|known| known.job)
 }
 
-/// The event for an update that monitors the task. `None` if the cluster ended the task: its slot
-/// gets another one, which the update is told about.
+/// Returns the event to report to an update that monitors the task. Returns `None` if the cluster
+/// ended the task, because its slot then gets another task, which is reported instead.
 fn task_event(task: Option<&Task>) -> Option<TaskEvent> {
     let Some(task) = task else { return Some(TaskEvent::Stopped) };
     if !is_wanted(task) || has_finished(task) {

@@ -333,8 +333,9 @@ fn nodes_to_reconcile(
     lacking.chain(unwanted).collect()
 }
 
-/// The nodes without an outdated task, in order, if old tasks on excluded nodes wait for the result
-/// of the update. Without them, it might have no slot that could fail.
+/// Returns the nodes that have no outdated task, in order, if old tasks on excluded nodes are
+/// waiting for the result of the update. Without these nodes, the update might have no slot that
+/// could fail.
 fn new_nodes(
     tables: &Tables,
     service: &Service,

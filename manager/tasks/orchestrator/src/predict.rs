@@ -29,13 +29,13 @@ use super::{
 /// The predicted change of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotChange {
-    /// Its task stays.
+    /// The slot's task stays.
     Keep,
     /// The slot gets its first task.
     Create,
-    /// Its task is replaced.
+    /// The slot's task is replaced.
     Replace,
-    /// Its task is stopped.
+    /// The slot's task is stopped.
     Stop,
 }
 
@@ -85,7 +85,7 @@ pub fn predict(tables: &Tables, service: &Service) -> Vec<PredictedSlot> {
     all
 }
 
-/// Why an ended task is not replaced; `None` if it is or will be.
+/// Returns why an ended task is not replaced, or `None` if it has been or will be.
 pub fn empty_slot_reason(tables: &Tables, task: &Task) -> Option<NoRestartReason> {
     let service = &as_job(tables.get_text::<Service>(&task.service_id)?);
     let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
@@ -107,7 +107,8 @@ pub struct Restart<'t> {
     pub due_at: SystemTime,
 }
 
-/// The restart that a task stands for, until it runs; `None` if it is the first task of its spec.
+/// Describes the restart that created a task, as long as the task is not running yet. Returns
+/// `None` for the first task of a spec.
 pub fn restart_of<'t>(tables: &'t Tables, task: &Task) -> Option<Restart<'t>> {
     if !is_wanted(task) || state(task) >= TaskState::Running as i32 {
         return None;
@@ -128,13 +129,13 @@ pub fn restart_of<'t>(tables: &'t Tables, task: &Task) -> Option<Restart<'t>> {
 pub struct Crashes<'t> {
     /// There were at least so many.
     pub count: usize,
-    /// When the last one ended.
+    /// When the last crashed task ended.
     pub last_at: SystemTime,
     /// The task that crashed last, unless it has been pruned from the task history.
     pub last: Option<&'t Task>,
 }
 
-/// The recent crashes of the task's spec in its slot; `None` if there are none.
+/// Returns the recent crashes of the task's spec in its slot, or `None` if there are none.
 pub fn crashes_before<'t>(tables: &'t Tables, task: &Task, now: SystemTime) -> Option<Crashes<'t>> {
     let service = tables.get_text::<Service>(&task.service_id)?;
     let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
@@ -168,7 +169,7 @@ fn by_slot<'a>(tables: &'a Tables, service: &Service) -> BTreeMap<Slot, Vec<&'a 
     slots
 }
 
-/// The running task of a slot, or else its newest wanted one, and what would happen to it.
+/// Predicts what would happen to the running task of a slot, or else to its newest wanted task.
 fn occupied(
     tables: &Tables,
     service: &Service,

@@ -66,8 +66,8 @@ pub(super) fn is_full(slot: &SlotState<'_>) -> bool {
     !slot.tasks.is_empty() && limit.is_some_and(|limit| slot.tasks.len() >= limit)
 }
 
-/// The history limit of a slot; `None` if all tasks are kept. The lower one of the cluster's
-/// setting and the attempts that the restart policy allows.
+/// Returns how many tasks a slot's history keeps, or `None` for all. This is the lower of the
+/// cluster's setting and the number of attempts that the restart policy allows.
 fn history_max(slot: &SlotState<'_>) -> Option<usize> {
     let cluster = cluster::get(slot.tables);
     let limit = cluster.map_or(DEFAULT_TASK_HISTORY, |cluster| history_limit(cluster));
@@ -76,7 +76,7 @@ fn history_max(slot: &SlotState<'_>) -> Option<usize> {
     usize::try_from(limit).ok().into_iter().chain(tried).min()
 }
 
-/// The cluster's history limit; negative to keep all tasks.
+/// Returns the cluster's task history limit. A negative value keeps all tasks.
 pub(super) fn history_limit(cluster: &Cluster) -> i64 {
     let orchestration = cluster.spec.as_ref().and_then(|spec| spec.orchestration);
     orchestration

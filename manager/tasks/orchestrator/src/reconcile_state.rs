@@ -115,7 +115,7 @@ impl TrackedService {
         }
     }
 
-    /// Where a task of this service belongs.
+    /// Returns the slot that a task of this service belongs to.
     pub(super) fn slot_of(&self, task: &Task) -> Option<Slot> {
         if self.global {
             task.node_id.parse().ok().map(Slot::Node)
@@ -184,7 +184,7 @@ impl ReconcileState {
         }
     }
 
-    /// When the next timer is due.
+    /// Returns when the next timer is due.
     pub(super) fn next_wake(&self) -> Option<UnixMicros> {
         let wake = self.wakes.peek().map(|Reverse((at, _))| *at);
         wake.into_iter().chain(self.moves.due_at()).min()

@@ -68,7 +68,8 @@ pub async fn remove_obsolete_records(store: Store) {
     }
 }
 
-/// The objects without a service, of the service in `group` or of all.
+/// Returns the records whose service no longer exists. `group` limits the search to one service,
+/// unless it is empty.
 fn obsolete(tables: &Tables, group: &[&str]) -> BTreeSet<ResourceId> {
     fn of_kind<'t, T: Typed>(
         tables: &'t Tables,

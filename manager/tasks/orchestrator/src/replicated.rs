@@ -121,7 +121,7 @@ fn by_canary_share(
     [first, stable, surplus].concat()
 }
 
-/// The lowest free numbers from 1, in order. `taken` is sorted.
+/// Returns the lowest `count` free slot numbers from 1, in order. `taken` must be sorted.
 fn lowest_free(taken: &[u64], count: usize) -> Vec<u64> {
     let mut taken = taken.iter().copied().peekable();
     let free = (1..=u64::MAX).filter(|slot| {

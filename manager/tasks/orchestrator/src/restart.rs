@@ -54,7 +54,7 @@ fn policy(task: &Task) -> Option<&RestartPolicy> {
     task.spec.as_ref()?.restart.as_ref()
 }
 
-/// The maximum number of restarts; `None` if unlimited.
+/// Returns the maximum number of restarts, or `None` if it is unlimited.
 pub(super) fn attempts_max(task: &Task) -> Option<u64> {
     policy(task).map(|policy| policy.max_attempts).filter(|&max| max > 0)
 }
@@ -75,14 +75,15 @@ pub(super) fn may_restart(task: &Task, tasks: &[&Arc<Task>]) -> bool {
     no_restart_reason(task, tasks).is_none()
 }
 
-/// Why the task is not replaced; `None` if it is. The policy applies only to tasks that ended by
-/// themselves. A task that the cluster ended is always replaced, and that is not an attempt.
-/// Only that of a one-off job is not: a migration must not run twice.
+/// Returns why the task is not replaced, or `None` if it is. The restart policy applies only to
+/// tasks that ended by themselves. A task that the cluster ended is always replaced, and that does
+/// not count as an attempt. The exception is the task of a one-off job, because a migration must
+/// not run twice.
 ///
 /// A slot is restarted at most `max_attempts` times under one spec. With a window, only restarts
 /// within it count, looking back from the end of the task. A window that is not longer than the
-/// delay could never contain two restarts. In that case the restarts count whose task lived shorter
-/// than the window.
+/// delay could never contain two restarts. In that case, a restart counts if its task lived for
+/// less than the window.
 pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoRestartReason> {
     if is_only_attempt(task) {
         return Some(NoRestartReason::PolicyNone);
@@ -131,9 +132,9 @@ fn uses_an_attempt(task: &Task) -> bool {
     ended_by_itself(task) && (is_of_job(task) || !was_interrupted(task))
 }
 
-/// The restarts of the slot under the task's spec, up to the one that created the task. Each task
-/// carries the count of those before it; where one does not, it is computed from the existing
-/// tasks.
+/// Returns the restarts of the slot under the task's spec, up to the one that created the task.
+/// Each task carries the count of the restarts before it. Where that is missing, it is computed
+/// from the existing tasks.
 fn restarts(task: &Task, tasks: &[&Arc<Task>]) -> Restarts {
     let mut restarts = Restarts::default();
     let mut before: Option<&Task> = None;
@@ -201,7 +202,7 @@ fn window(task: &Task) -> Option<Duration> {
     policy(task).and_then(|policy| policy.window).map(span).filter(|window| !window.is_zero())
 }
 
-/// How long the task lived after its delay.
+/// Returns how long the task lived, not counting its restart delay.
 fn lived(task: &Task) -> Duration {
     ended_at(task).since(UnixMicros::created(task).after(restart_delay(task)))
 }
@@ -210,15 +211,15 @@ fn ended_at(task: &Task) -> UnixMicros {
     task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default()
 }
 
-/// When a task with desired state READY may start. `others` are the other tasks of its slot, oldest
-/// first.
+/// Returns when a task with the desired state READY may start. `others` are the other tasks of its
+/// slot, oldest first.
 ///
-/// It waits for the restart delay if its predecessor ended or was lost, and for all predecessors
-/// that are stopping. After a change of the spec or from a drained node there is no delay, because
-/// nothing failed.
+/// The task waits for the restart delay if its predecessor ended or was lost, and for all
+/// predecessors that are stopping. After a change of the spec, or a move from a drained node, there
+/// is no delay, because nothing failed.
 ///
-/// The timeout for stopping begins no earlier than this orchestrator `started`: before that, the
-/// worker may have had no leader to hear from, and the clock may have been another.
+/// The stop timeout begins no earlier than this orchestrator `started`. Before that, the worker may
+/// have had no leader to hear from, and times may have come from a different clock.
 pub(super) fn start(
     new: &Task,
     others: &[&Arc<Task>],
@@ -272,13 +273,13 @@ pub(super) fn start(
     }
 }
 
-/// How long a task may take to stop. Until then it may still use its ports and volumes.
+/// Returns how long a task may take to stop. Until then it may still use its ports and volumes.
 fn stop_timeout(task: &Task) -> Duration {
     let grace_period = task.container().and_then(|container| container.stop_grace_period);
     STOP_TIMEOUT.max(grace_period.map_or(Duration::ZERO, span).saturating_add(KILL_TIMEOUT))
 }
 
-/// How long `new` waits after its predecessor `old`.
+/// Returns the restart delay that `new` must observe after its predecessor `old`.
 pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let node = node_of(old, tables);
     let of_same_spec = has_same_version(old, new);
@@ -297,7 +298,7 @@ pub(super) fn is_stopping(task: &Task, node: Option<&Node>) -> bool {
     !is_wanted(task) && with_worker && node.is_some_and(|node| !is_down(node))
 }
 
-/// The node that the task is on.
+/// Returns the node that the task is assigned to.
 pub(super) fn node_of<'a>(task: &Task, tables: &'a Tables) -> Option<&'a Node> {
     tables.get_text::<Node>(&task.node_id).map(|node| &**node)
 }

@@ -65,12 +65,12 @@ impl Restarts {
         self.0.clear();
     }
 
-    /// The number of restarts.
+    /// Returns the total number of restarts.
     pub(super) fn count(&self) -> u64 {
         count(self.0.iter())
     }
 
-    /// Those that this holds for, by when they were made.
+    /// Counts the restarts whose time satisfies `counts`.
     pub(super) fn count_if(&self, counts: impl Fn(UnixMicros) -> bool) -> u64 {
         count(self.0.iter().filter(|bucket| counts(bucket.first)))
     }

@@ -36,7 +36,8 @@ const REVISIONS_MAX: usize = 10;
 /// one.
 pub const REVISION_BYTES_MAX: usize = 64 << 10;
 
-/// The revisions of a service, the current one first, with the specs that a rollback would set.
+/// Lists the revisions of a service, the current one first, each with the spec that a rollback
+/// would set.
 pub fn list(
     tables: &Tables,
     service: &Service,
@@ -84,7 +85,7 @@ fn keep_scale_and_restarts(spec: &mut ServiceSpec, current: &ServiceSpec) {
     }
 }
 
-/// The spec as the user wrote it, without credentials.
+/// Returns the spec as the user wrote it, without credentials.
 fn written(service: &Service) -> ServiceSpec {
     let mut spec = service.spec.clone().unwrap_or_default();
     set_credentials(&mut spec, None);

@@ -48,7 +48,8 @@ pub(super) struct Orchestrator {
     rng: StdRng,
     watcher: Watcher,
     state: ReconcileState,
-    /// When it started. Since then there has been a leader, and the clock has not jumped.
+    /// When this orchestrator started. Since then there has been a leader, and the clock has not
+    /// jumped.
     started: (SystemTime, Instant),
 }
 
@@ -101,7 +102,7 @@ impl Orchestrator {
         Ok(true)
     }
 
-    /// The next timer.
+    /// Returns when the next timer is due.
     pub(super) fn next_wake(&self) -> Option<UnixMicros> {
         self.state.next_wake()
     }

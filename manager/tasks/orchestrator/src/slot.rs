@@ -466,8 +466,8 @@ impl<'a> SlotState<'a> {
         is_down_or_removed(self.tables, &task.node_id)
     }
 
-    /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their
-    /// creators said.
+    /// Returns the other tasks of the slot. They count as earlier than `task`, regardless of the
+    /// clocks of the managers that created them.
     pub(super) fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
         // Tasks of earlier runs of a job matter only until they have stopped.
         let earlier_runs = self.outdated.iter().filter(|other| !is_wanted(other));
@@ -502,7 +502,7 @@ pub fn is_current_run(service: &Service, task: &Task) -> bool {
     !is_job(service) || task.job_iteration == run
 }
 
-/// The desired state of the service's tasks.
+/// Returns the desired state for the service's tasks: `Complete` for a job, otherwise `Running`.
 fn goal(service: &Service) -> TaskState {
     if is_job(service) { TaskState::Complete } else { TaskState::Running }
 }
@@ -520,7 +520,8 @@ pub(super) fn is_being_prepared(task: &Task) -> bool {
     is_on_worker(task) && state(task) < TaskState::Ready as i32
 }
 
-/// The client of `skep run` starts its task, when it has attached to the output.
+/// Returns whether the task belongs to `skep run`, whose client starts it after attaching to the
+/// output.
 fn waits_for_client(task: &Task) -> bool {
     purpose_of_task(task) == Some(Purpose::Run)
 }
@@ -534,7 +535,7 @@ fn with_created(task: &mut Task, now: Timestamp) {
     task.meta.get_or_insert_default().created_at = Some(now);
 }
 
-/// The number of replicas; `None` for other modes.
+/// Returns the number of replicas, or `None` if the service is not replicated.
 pub(super) fn replicas(service: &Service) -> Option<u64> {
     match service.spec.as_ref()?.mode.as_ref()? {
         Mode::Replicated(replicated) => Some(replicated.replicas),

@@ -25,7 +25,8 @@ use super::{
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<'a> SlotState<'a> {
-    /// The wanted task that runs until its successor is prepared; `None` if all stop at once.
+    /// Returns the wanted task that keeps running until its successor is prepared, or `None` if all
+    /// stop at once.
     pub(super) fn task_to_keep(&self, wanted: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
         let serves = |task: &&Arc<Task>| {
             is_ready(task) && !self.is_failed(task) && !self.has_lost_its_node(task)

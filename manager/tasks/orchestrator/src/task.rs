@@ -79,7 +79,7 @@ pub fn new_task(
     }
 }
 
-/// Where a task of the service belongs.
+/// Returns the slot that a task of the service belongs to.
 pub fn slot_of(service: &Service, task: &Task) -> Option<Slot> {
     if is_global(service) {
         task.node_id.parse().ok().map(Slot::Node)

@@ -19,13 +19,13 @@ impl UnixMicros {
         UnixMicros(self.0.saturating_add(i64::try_from(time.as_micros()).unwrap_or(i64::MAX)))
     }
 
-    /// The next whole second. Timers that repeat at such times fall together, so they do not add
-    /// up.
+    /// Returns the next whole second. Repeating timers that are aligned to it fire together, so
+    /// their wake-ups do not add up.
     pub(super) fn next_second(self) -> UnixMicros {
         UnixMicros((self.0 / 1_000_000).saturating_add(1).saturating_mul(1_000_000))
     }
 
-    /// The time since an earlier timestamp; zero if that one is later.
+    /// Returns the time elapsed since `earlier`, or zero if that is later.
     pub(super) fn since(self, earlier: UnixMicros) -> Duration {
         Duration::from_micros(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
@@ -41,17 +41,17 @@ impl UnixMicros {
         UnixMicros(micros)
     }
 
-    /// The value.
+    /// Returns the microseconds since the Unix epoch.
     pub(super) fn as_micros(self) -> i64 {
         self.0
     }
 
-    /// When the task was made, as the manager that made it had it.
+    /// Returns when the task was created, by the clock of the manager that created it.
     pub(super) fn created(task: &Task) -> UnixMicros {
         task.meta.as_ref().and_then(|meta| meta.created_at).unwrap_or_default().into()
     }
 
-    /// When the task reached its state, by the manager's clock, or else by the worker's.
+    /// Returns when the task reached its state, by the manager's clock, or else by the worker's.
     pub(super) fn of_status(status: &TaskStatus) -> UnixMicros {
         status.applied_at.or(status.timestamp).unwrap_or_default().into()
     }

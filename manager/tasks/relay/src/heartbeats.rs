@@ -21,7 +21,8 @@ use tonic::{Code, Request};
 
 use crate::{Gateway, Term};
 
-/// How long a heartbeat waits for others. The leader has them fall due together.
+/// How long a heartbeat waits to be batched with others. The leader schedules them to fall due
+/// together.
 const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Heartbeats that wait for a call. Further ones are sent alone.
 const WAITING_MAX: usize = 4_096;
@@ -50,7 +51,8 @@ impl Heartbeats {
         !term.is_own && term.number > self.unsupported_in.load(Relaxed)
     }
 
-    /// The time until the next heartbeat; `None` if this one must be sent alone. Safe to drop.
+    /// Sends a heartbeat as part of a batch, and returns the time until the next one. Returns
+    /// `None` if this one must be sent on its own. The future is safe to drop.
     pub async fn send(
         &self,
         node: NodeId,

@@ -22,7 +22,8 @@ pub struct OwnManager {
 }
 
 impl OwnManager {
-    /// The stream of a worker's session. Only those of local workers are decoded.
+    /// Rewrites this manager's address in the session stream of a local worker. The streams of
+    /// other workers pass through without being decoded.
     pub(crate) fn localize(&self, worker: &Caller, session: Body) -> Body {
         let Some(addr) = self.local_addr(worker) else { return session };
         let node_id = self.node_id.clone();

@@ -15,9 +15,10 @@ const PREFIX_BYTES: usize = 5;
 #[derive(Default)]
 pub struct Counter {
     complete: u64,
-    /// How much of the current message's prefix has come.
+    /// The number of bytes of the current message's prefix that have arrived.
     prefix_bytes: usize,
-    /// Its length, and after the prefix the bytes that are missing.
+    /// The length of the current message. After the prefix, the number of its bytes that are still
+    /// missing.
     missing: u32,
 }
 
@@ -40,13 +41,13 @@ impl Counter {
         }
     }
 
-    /// The number of messages; `None` in the middle of one.
+    /// Returns the number of complete messages, or `None` in the middle of a message.
     pub fn whole(&self) -> Option<u64> {
         (self.prefix_bytes == 0).then_some(self.complete)
     }
 }
 
-/// The first message; `None` if it is cut off, compressed or invalid.
+/// Decodes the first gRPC message. Returns `None` if it is truncated, compressed or invalid.
 pub fn decode<T: Message + Default>(data: &[u8]) -> Option<T> {
     let ([0, length @ ..], rest) = data.split_first_chunk::<PREFIX_BYTES>()? else { return None };
     T::decode(rest.get(..u32::from_be_bytes(*length) as usize)?).ok()
@@ -119,7 +120,7 @@ pub fn response(message: &impl Message) -> Response<Body> {
     response
 }
 
-/// The status of a call that ended before its first message.
+/// Returns the status of a call that ended before its first message.
 pub fn refusal(response: &Response<Body>) -> Option<Status> {
     Status::from_header_map(response.headers())
 }

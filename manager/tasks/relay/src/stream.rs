@@ -41,7 +41,7 @@ pub const RESUMING_MAX: usize = 256;
 /// Longer than an election. After that this manager may be cut off, and the worker should try
 /// another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How long a stream may take to be resumed, with the wait for its turn.
+/// The timeout for resuming a stream, including the wait for its turn.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The streams of a session.
@@ -133,7 +133,8 @@ struct Stream {
 }
 
 impl Stream {
-    /// The rest of a stream that has had so many messages, from the leader of a later term.
+    /// Resumes a stream that has delivered `messages` messages, with the leader of a term later
+    /// than `term`.
     async fn resume(self, term: u64, messages: u64) -> Option<Body> {
         let (relay, id) = (&*self.relay.0, *self.session.id.get()?);
         let resuming = async {

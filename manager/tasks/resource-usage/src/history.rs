@@ -51,7 +51,7 @@ impl History {
         }
     }
 
-    /// The points of a service or node, the oldest first.
+    /// Returns the usage history of a service or node, oldest point first.
     pub fn of(&self, id: &str) -> Vec<UsagePoint> {
         let point = |(seconds, values): &Point| UsagePoint {
             time: Some(Timestamp { seconds: *seconds, nanos: 0 }),

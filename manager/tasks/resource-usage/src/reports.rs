@@ -130,7 +130,7 @@ impl Reports {
         self.requested.notified().await;
     }
 
-    /// The nodes that sample slowly.
+    /// Returns the nodes that are sampling at the slow rate.
     pub fn slow_nodes(&self) -> Vec<Arc<str>> {
         let reports = self.by_node.lock();
         let slow = reports.iter().filter(|(_, received)| is_slow(received));
@@ -142,7 +142,8 @@ impl Reports {
         self.by_node.lock().get(node_id).is_some_and(is_slow)
     }
 
-    /// Like [`samples`](Self::samples), but first has idle nodes take new samples.
+    /// Returns the reports like [`samples`](Self::samples), but first asks idle nodes to take new
+    /// samples.
     pub async fn current_samples(&self) -> Samples {
         let (mut slow, deadline) = (self.slow_nodes(), Instant::now() + CURRENT_TIMEOUT);
         if !slow.is_empty() {
@@ -155,7 +156,7 @@ impl Reports {
         self.samples()
     }
 
-    /// The reports that are recent. The usage in those of idle nodes is up to a minute old.
+    /// Returns the recent reports. The usage in an idle node's report is up to a minute old.
     pub fn samples(&self) -> Samples {
         let (reports, now) = (self.by_node.lock(), Instant::now());
         let recent = reports.iter().filter(|(_, (received, _))| now - *received <= AGE_MAX);
@@ -190,7 +191,7 @@ impl Samples {
         self.0.is_empty()
     }
 
-    /// The report on a node that runs tasks.
+    /// Returns the report that covers a node that runs tasks.
     pub fn of_node(&self, node: &Node) -> Option<&NodeReport> {
         self.0.get(reporter(node)).map(|report| &**report)
     }
@@ -208,7 +209,7 @@ impl Samples {
         tasks[tasks.binary_search_by(|sample| sample.task_id.cmp(&task.id)).ok()?].usage
     }
 
-    /// The port of a task whose container exposes exactly one.
+    /// Returns the port that a task's container exposes, if it exposes exactly one.
     pub fn exposed_port(&self, tables: &Tables, task: &Task) -> Option<u16> {
         let report = self.of_node(tables.get_text::<Node>(&task.node_id)?)?;
         u16::try_from(*report.exposed_ports.get(&task.id)?).ok()
@@ -219,14 +220,15 @@ impl Samples {
         self.of_node(node).is_some_and(|report| report.samples_slowly)
     }
 
-    /// Like [`obstacle`](Self::obstacle), also for a node whose samples do not count.
+    /// Returns why a node has no usable samples. Unlike [`obstacle`](Self::obstacle), this includes
+    /// a node whose engine does not answer.
     pub fn usage_obstacle(&self, node: &Node) -> Option<&str> {
         let is_silent = self.of_node(node).is_some_and(|report| report.engine_silent_seconds > 0);
         let silence = "its Docker Engine does not answer; run 'skep doctor'";
         self.obstacle(node).or(is_silent.then_some(silence))
     }
 
-    /// Why a node has no samples, and what to do.
+    /// Returns why a node has no samples and what to do, or `None` if there is no problem.
     pub fn obstacle(&self, node: &Node) -> Option<&str> {
         match self.of_node(node) {
             Some(report) if report.access() == ContainerAccess::None => {
@@ -238,7 +240,7 @@ impl Samples {
     }
 }
 
-/// Why a node has no link to this manager, and what to do.
+/// Returns why a node has no link to this manager, and what to do.
 pub fn why_unlinked(node: &Node) -> &'static str {
     if partner_id(node).is_some() || has_no_engine(node.description.as_ref()) {
         "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"

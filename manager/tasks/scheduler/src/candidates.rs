@@ -17,16 +17,17 @@ pub struct Candidate {
     pub node: Arc<Node>,
     /// Whether it can take any one of the tasks now.
     pub fits: bool,
-    /// How many tasks of their services it has.
+    /// The number of tasks of these services that the node has.
     pub tasks: u32,
 }
 
-/// The candidates for a task. It reads every stored task.
+/// Returns the candidate nodes for a task. This reads every stored task.
 pub fn for_task(tables: &Tables, task: &Task) -> Vec<Candidate> {
     find(tables, task.service_id.parse().ok(), &[Requirements::of(task)])
 }
 
-/// The candidates for new services that must run on one node. It reads every stored task.
+/// Returns the candidate nodes for new services that must run on the same node. This reads every
+/// stored task.
 pub fn for_services(tables: &Tables, specs: &[ServiceSpec]) -> Vec<Candidate> {
     find(tables, None, &Vec::from_iter(specs.iter().map(Requirements::of_service)))
 }

@@ -77,7 +77,7 @@ pub enum WriteError {
 }
 
 impl Decision {
-    /// The task.
+    /// Returns the task that the decision concerns.
     pub fn task(&self) -> TaskId {
         match self {
             Decision::Assign { task, .. }
@@ -201,7 +201,7 @@ pub fn is_held(task: &Task) -> bool {
         && (waits_for_data(task) || status_error(task).starts_with(blocked::NOT_ALLOWED))
 }
 
-/// The version of a stored node object.
+/// Returns the version of a stored node object.
 pub fn version_of(node: &Node) -> u64 {
     node.meta().and_then(|meta| meta.version).map_or(0, |version| version.index)
 }

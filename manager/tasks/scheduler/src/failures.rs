@@ -8,7 +8,7 @@ use std::{
 
 use super::{nodes::NodeIndex, requirements::GroupKey};
 
-/// How long a failure counts (SwarmKit's span).
+/// How long a task's failure counts against its node. SwarmKit uses the same value.
 pub const FAILURE_SPAN: Duration = Duration::from_secs(5 * 60);
 /// Failures remembered of a group on one node: enough to rank bad nodes among each other.
 const FAILURES_KEPT_MAX: usize = 32;
@@ -34,7 +34,7 @@ impl RecentFailures {
         times.push_back(at);
     }
 
-    /// The number of recent failures of the group's tasks on the node.
+    /// Returns the number of recent failures of the group's tasks on the node.
     pub fn count(&self, group: GroupKey, node: NodeIndex, now: SystemTime) -> u32 {
         let times = self.groups.get(&group).and_then(|nodes| nodes.get(&node));
         let recent = |times: &Times| times.iter().filter(|at| is_recent(**at, now)).count();
@@ -46,7 +46,7 @@ impl RecentFailures {
         self.groups.contains_key(&group)
     }
 
-    /// The node is gone, and its index will be another node's.
+    /// Forgets the failures on a removed node, because its index will be reused for another node.
     pub fn forget_node(&mut self, node: NodeIndex) {
         for nodes in self.groups.values_mut() {
             nodes.remove(&node);

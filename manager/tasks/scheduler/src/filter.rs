@@ -28,7 +28,7 @@ pub enum Filter {
     Constraints,
     /// The image runs on it.
     Platform,
-    /// Its engine knows the fields of the task.
+    /// The node's engine is new enough to support all fields of the task.
     EngineVersion,
     /// The node can pull the image, if that is stored on the managers.
     SwarmImage,
@@ -170,7 +170,7 @@ fn volume_failure(
     Some(if obstacle.is_other_use() { Filter::VolumeUse } else { Filter::Volumes })
 }
 
-/// The first static filter that the node fails at.
+/// Returns the first static filter that rejects the node.
 pub fn static_failure(
     requirements: &Requirements,
     node: &NodeInfo,
@@ -180,7 +180,7 @@ pub fn static_failure(
     filters.find(|filter| !filter.passes(requirements, node, 0, volumes))
 }
 
-/// The first filter that the node fails at, given the result of [`static_failure`].
+/// Returns the first filter that rejects the node, given the result of [`static_failure`].
 pub fn first_failure(
     requirements: &Requirements,
     node: &NodeInfo,
@@ -216,7 +216,7 @@ pub fn has_plugin(node: &Node, required: &RequiredPlugin) -> bool {
     })
 }
 
-/// How many nodes fail first at each filter.
+/// For each filter, the number of nodes that it is the first to reject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Failures([u32; Filter::ALL.len()]);
 
@@ -245,7 +245,7 @@ impl Failures {
         texts.join("; ")
     }
 
-    /// The text of a task that finds no node.
+    /// Formats the status message of a task for which no node is suitable.
     pub fn no_suitable_node(&self) -> String {
         match self.explanation() {
             text if text.is_empty() => "no suitable node".to_owned(),

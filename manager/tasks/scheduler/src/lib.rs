@@ -97,7 +97,7 @@ async fn load(view: View, clock: Clock) -> Option<SchedulerState> {
     }
 }
 
-/// Why the scheduler begins again.
+/// Why the scheduler restarts.
 enum Stopped {
     /// The scheduler fell behind the store.
     Lagged,

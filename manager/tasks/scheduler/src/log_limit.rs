@@ -9,7 +9,8 @@ use skep_proto::{
 /// The limits of Docker's driver `local`. With `json-file`, tools that read the files still work.
 const OPTIONS: [(&str, &str); 2] = [("max-size", "20m"), ("max-file", "5")];
 
-/// The log driver for tasks without one; `None` if the node's engine has its own setting.
+/// Returns the log driver for tasks that specify none, or `None` if the node's engine has its own
+/// setting.
 pub fn default_driver(node: &Node) -> Option<Driver> {
     label(node, UNLIMITED_LOGS_LABEL)?;
     let options = OPTIONS.map(|(name, value)| (name.to_owned(), value.to_owned()));

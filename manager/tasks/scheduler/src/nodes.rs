@@ -123,12 +123,12 @@ impl NodeInfo {
         self.active -= u32::from(usage.active);
     }
 
-    /// The ID.
+    /// Returns the node's ID.
     pub fn id(&self) -> NodeId {
         self.id
     }
 
-    /// The current object.
+    /// Returns the current node object.
     pub fn object(&self) -> &Arc<Node> {
         &self.object
     }
@@ -143,7 +143,7 @@ impl NodeInfo {
         self.revision
     }
 
-    /// The number of wanted tasks.
+    /// Returns the number of wanted tasks on the node.
     pub fn active(&self) -> u32 {
         self.active
     }
@@ -181,7 +181,7 @@ impl NodeInfo {
             && self.free_generic.has(&wanted.generic)
     }
 
-    /// The generic resources that a task would get; empty if they are not free.
+    /// Returns the generic resources that a task would get, or an empty list if they are not free.
     pub fn offer(&self, wanted: &Reservation) -> Vec<GenericResource> {
         if wanted.generic.is_empty() {
             return Vec::new();
@@ -196,7 +196,7 @@ impl NodeInfo {
     }
 }
 
-/// The reported resources.
+/// Returns the resources that the node reports in its description.
 fn reported(node: &Node) -> Option<&Resources> {
     node.description.as_ref().and_then(|description| description.resources.as_ref())
 }
@@ -214,12 +214,12 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// The node with this index.
+    /// Returns the node with this index.
     pub fn get(&self, index: NodeIndex) -> Option<&NodeInfo> {
         self.slots.get(index as usize).and_then(Option::as_ref)
     }
 
-    /// The index of the node with this ID.
+    /// Returns the index of the node with this ID.
     pub fn index_of(&self, id: &NodeId) -> Option<NodeIndex> {
         self.by_id.get(id).copied()
     }
@@ -240,7 +240,7 @@ impl Nodes {
         self.slots.len()
     }
 
-    /// The number of nodes.
+    /// Returns the number of nodes.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -290,7 +290,7 @@ impl Nodes {
         index
     }
 
-    /// The tasks that hold something on a node.
+    /// Returns the tasks that hold resources on a node.
     pub fn tasks_on(&self, index: NodeIndex) -> Option<Vec<TaskId>> {
         Some(self.get(index)?.tasks.iter().copied().collect())
     }

@@ -297,7 +297,7 @@ impl SchedulerState {
 struct Placement<'a> {
     nodes: &'a mut Nodes,
     tasks: &'a mut HashMap<TaskId, TrackedTask>,
-    /// Where other groups wait for a change of a node.
+    /// Collects the changed nodes, for other groups that are waiting for a node to change.
     changed_nodes: Option<&'a mut HashSet<NodeIndex>>,
     /// Tasks of the group's service on each node.
     counts: ServiceCounts,
@@ -327,13 +327,14 @@ impl Placement<'_> {
         group.recheck_node(index, self.nodes, count(&self.counts, index))
     }
 
-    /// The tasks of the service that stay on the node.
+    /// Returns the number of the service's tasks on the node that are not being replaced.
     fn spread_count(&self, index: NodeIndex) -> u32 {
         count(&self.counts, index).saturating_sub(count(&self.replaced, index))
     }
 
-    /// The room of the task `old`, if its node suits its successor only without it, or if the
-    /// successor would otherwise get another volume of its group.
+    /// Returns the resources of the task `old` if its successor must share them: because the node
+    /// is suitable only without `old`, or because the successor would otherwise get another volume
+    /// of its group.
     fn needed_room(&self, group: &mut TaskGroup, old: &TaskId) -> Option<SharedRoom> {
         let index = active_node(self.tasks, old)?;
         let of_service = count(&self.counts, index);
@@ -364,7 +365,8 @@ impl Placement<'_> {
         tree.build()
     }
 
-    /// The rank of a node for a group without failures and predecessors, if the node is suitable.
+    /// Returns the rank of a node for a group without failures or predecessors, or `None` if the
+    /// node is unsuitable.
     fn present_rank(&self, group: &mut TaskGroup, index: NodeIndex) -> Option<Rank> {
         let (node, of_service) = (self.nodes.get(index)?, count(&self.counts, index));
         let verdict = group.check_node(index, node, of_service, &self.nodes.volumes);

@@ -30,7 +30,7 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
-    /// The group of a task.
+    /// Returns the key of the group that a task is scheduled with.
     pub fn of(task: &Task, id: Id) -> GroupKey {
         match (task.service_id.parse(), task.spec_version) {
             (Ok(service), Some(version)) => {
@@ -85,7 +85,7 @@ pub enum PluginKind {
 }
 
 impl PluginKind {
-    /// The name in a node's description.
+    /// Returns the name of this plugin kind in a node's description.
     pub fn as_str(self) -> &'static str {
         match self {
             PluginKind::Volume => "Volume",
@@ -131,7 +131,7 @@ impl Requirements {
         self.cluster_volumes.iter().any(|mount| mount.source.starts_with(GROUP_PREFIX))
     }
 
-    /// The requirements of a task.
+    /// Returns what a task requires of its node.
     pub fn of(task: &Task) -> Requirements {
         Requirements {
             volume_owner: Owner::of(task),
@@ -140,7 +140,7 @@ impl Requirements {
         }
     }
 
-    /// The requirements of a service that has no task yet.
+    /// Returns what a service that has no task yet would require of a node.
     pub fn of_service(spec: &ServiceSpec) -> Requirements {
         let ports = spec.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
         let volume_owner = Some(Owner::new(spec_name(spec), 1));
@@ -177,7 +177,7 @@ pub fn includes_ingress(attachments: &[NetworkAttachment]) -> bool {
     attachments.iter().any(|attachment| attachment.network.as_deref().is_some_and(is_ingress))
 }
 
-/// The task's ports: the allocated ones, or else those of the spec.
+/// Returns the task's allocated ports, or else the ports in its endpoint's spec.
 fn ports_of(task: &Task) -> &[PortConfig] {
     let Some(endpoint) = &task.endpoint else { return &[] };
     let asked = || endpoint.spec.as_ref().map_or(&[][..], |spec| &spec.ports);

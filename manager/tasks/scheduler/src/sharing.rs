@@ -30,7 +30,8 @@ pub(super) struct SharedRoom {
 }
 
 impl SharedRoom {
-    /// The room of the task `old`; `None` unless it is wanted and has a node.
+    /// Returns the node of the task `old` as it would be without that task. Returns `None` unless
+    /// the task is wanted and has a node.
     pub(super) fn of(
         nodes: &Nodes,
         tasks: &HashMap<TaskId, TrackedTask>,
@@ -42,7 +43,8 @@ impl SharedRoom {
         Some(SharedRoom { index, node })
     }
 
-    /// The first filter that refuses the successor. `of_service` includes the predecessor.
+    /// Returns the first filter that rejects the successor. The count `of_service` includes the
+    /// predecessor.
     pub(super) fn verdict(
         &self,
         spec: &GroupSpec,
@@ -61,7 +63,7 @@ impl SharedRoom {
     }
 }
 
-/// The node of a wanted task.
+/// Returns the node of a task, if the task is assigned and wanted.
 pub(super) fn active_node(
     tasks: &HashMap<TaskId, TrackedTask>,
     task: &TaskId,
@@ -98,13 +100,14 @@ impl SchedulerState {
         }
     }
 
-    /// The room that a task shares, if it is a successor.
+    /// Returns the resources that a task shares with its predecessor, if it has one.
     pub(super) fn shared_room(&self, spec: &GroupSpec, id: &TaskId) -> Option<SharedRoom> {
         let old = self.predecessors.get(&spec.service?)?.get(id)?;
         SharedRoom::of(&self.nodes, &self.tasks, old)
     }
 
-    /// How many tasks of the service on each node have a successor. Spreading does not count them.
+    /// Counts the service's tasks on each node that have a successor. Spreading ignores those
+    /// tasks.
     pub(super) fn replaced_counts(&self, service: Option<Id>) -> ServiceCounts {
         let predecessors = service.and_then(|service| self.predecessors.get(&service));
         let mut counts = ServiceCounts::new();

@@ -30,13 +30,13 @@ pub struct Rank {
 }
 
 impl Rank {
-    /// The rank of a node.
+    /// Creates the rank of a node. Fewer than `FAILURES_MAX` failures do not count.
     pub fn new(failures: u32, of_service: u32, active: u32, index: NodeIndex) -> Rank {
         let failures = if failures >= FAILURES_MAX { failures } else { 0 };
         Rank { failures, of_service, active, index }
     }
 
-    /// The node.
+    /// Returns the index of the ranked node.
     pub fn index(&self) -> NodeIndex {
         self.index
     }
@@ -62,7 +62,7 @@ pub enum Tree {
 }
 
 impl Tree {
-    /// The best node, if any has room.
+    /// Returns the rank of the best node, if any node has room.
     pub fn best(&self) -> Option<Rank> {
         match self {
             Tree::Leaf(heap) => heap.peek().map(|Reverse(rank)| *rank),
@@ -138,7 +138,7 @@ impl<'a> TreeBuilder<'a> {
         at.ranks.extend(rank.map(Reverse));
     }
 
-    /// The tree.
+    /// Builds the tree from the collected nodes.
     pub fn build(self) -> Tree {
         if self.branches.is_empty() {
             return Tree::Leaf(BinaryHeap::from(self.ranks));

@@ -149,12 +149,12 @@ impl SchedulerState {
         }
     }
 
-    /// The nodes.
+    /// Returns all nodes that the scheduler knows.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
-    /// How many active tasks of the service run on the node.
+    /// Returns the number of the service's active tasks on the node.
     pub fn of_service(&self, service: Option<Id>, node: NodeIndex) -> u32 {
         let counts = service.and_then(|service| self.services.get(&service));
         counts.and_then(|counts| counts.get(&node)).copied().unwrap_or(0)
@@ -224,7 +224,7 @@ impl SchedulerState {
         self.forget(id);
     }
 
-    /// For a prediction: drops a task, and detaches the cluster volumes that only it has used.
+    /// Forgets a task, and detaches the cluster volumes that only it used. Used for predictions.
     pub fn stop_and_detach(&mut self, id: TaskId, task: &Task) {
         self.forget(id);
         let volumes = task.volumes.iter().filter_map(|attachment| attachment.id.parse().ok());
@@ -304,7 +304,7 @@ impl SchedulerState {
         self.hold(id, Assignment { node, usage, preassigned: task.slot == 0 });
     }
 
-    /// The task has its node from now on. Its group is joined already.
+    /// Records the assignment of a task to its node. The task must already have joined its group.
     pub(super) fn hold(&mut self, id: TaskId, held: Assignment) {
         self.nodes.occupy(held.node, id, &held.usage);
         if held.usage.active {
@@ -380,7 +380,7 @@ impl SchedulerState {
         self.leave_group(key);
     }
 
-    /// The group of a task, which has one more member now.
+    /// Adds a task to its group, creating the group if necessary, and returns the group's spec.
     fn join_group(&mut self, id: TaskId, task: &Task) -> Arc<GroupSpec> {
         let key = GroupKey::of(task, id.into());
         let group = self
@@ -459,7 +459,7 @@ fn time_of(timestamp: skep_proto::prost_types::Timestamp) -> Option<SystemTime> 
     SystemTime::UNIX_EPOCH.checked_add(since)
 }
 
-/// The resources of a task that has a node.
+/// Returns the resources that an assigned task uses.
 pub(super) fn usage<'a>(
     tasks: &'a HashMap<TaskId, TrackedTask>,
     id: &TaskId,

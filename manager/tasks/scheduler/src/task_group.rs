@@ -21,7 +21,7 @@ use super::{
 pub struct TaskGroup {
     /// The properties that the tasks share.
     pub spec: Arc<GroupSpec>,
-    /// How many tasks are known of it, placed or not.
+    /// The number of known tasks in the group, whether placed or not.
     pub members: u32,
     /// The tasks without a node, by slot.
     pub queue: BTreeSet<(u64, TaskId)>,
@@ -103,7 +103,7 @@ impl TaskGroup {
         self.without_status = self.queue.iter().map(|(_, task)| *task).collect();
     }
 
-    /// Why no node is suitable, in SwarmKit's words.
+    /// Returns why no node is suitable, in SwarmKit's wording.
     pub fn explanation(&self) -> String {
         self.failures.no_suitable_node()
     }

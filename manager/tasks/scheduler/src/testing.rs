@@ -52,19 +52,19 @@ pub fn described(id: &str, change: impl FnOnce(&mut NodeDescription)) -> Node {
     node
 }
 
-/// The node, drained.
+/// Sets the node's availability to drain.
 pub fn drained(mut node: Node) -> Node {
     node.spec.as_mut().unwrap().availability = 2;
     node
 }
 
-/// The node, paused.
+/// Sets the node's availability to pause.
 pub fn paused(mut node: Node) -> Node {
     node.spec.as_mut().unwrap().availability = 1;
     node
 }
 
-/// The node, down.
+/// Sets the node's state to down.
 pub fn down(mut node: Node) -> Node {
     node.status.as_mut().unwrap().state = 1;
     node
@@ -88,25 +88,25 @@ pub fn task(name: &str) -> Task {
     }
 }
 
-/// The task with a changed spec.
+/// Applies `change` to the task's spec.
 pub fn with_spec(mut task: Task, change: impl FnOnce(&mut TaskSpec)) -> Task {
     change(task.spec.as_mut().unwrap());
     task
 }
 
-/// The task with changed placement rules.
+/// Applies `change` to the task's placement rules.
 pub fn with_placement(task: Task, change: impl FnOnce(&mut Placement)) -> Task {
     with_spec(task, |spec| change(spec.placement.get_or_insert_default()))
 }
 
-/// The task with these placement constraints.
+/// Sets the task's placement constraints.
 pub fn constrained(task: Task, constraints: &[&str]) -> Task {
     with_placement(task, |placement| {
         placement.constraints = constraints.iter().map(|c| (*c).to_owned()).collect();
     })
 }
 
-/// The task with a preference to spread over each of these labels.
+/// Gives the task a preference to spread over each of these labels.
 pub fn spread_over(task: Task, descriptors: &[&str]) -> Task {
     let over = |descriptor: &&str| PlacementPreference {
         preference: Some(Preference::Spread(SpreadOver {
@@ -118,7 +118,7 @@ pub fn spread_over(task: Task, descriptors: &[&str]) -> Task {
     })
 }
 
-/// The task with these reservations.
+/// Sets the task's resource reservations.
 pub fn reserving(
     task: Task,
     nano_cpus: i64,
@@ -133,14 +133,14 @@ pub fn reserving(
     })
 }
 
-/// The task in this state on this node.
+/// Assigns the task to `node`, and sets its state.
 pub fn on(mut task: Task, node: &str, state: TaskState) -> Task {
     task.node_id = node.into();
     task.status = Some(TaskStatus { state: state.into(), ..Default::default() });
     task
 }
 
-/// The task with this desired state.
+/// Sets the task's desired state.
 pub fn wanted(mut task: Task, desired: TaskState) -> Task {
     task.desired_state = desired.into();
     task
@@ -175,7 +175,7 @@ pub fn volume(name: &str, scope: Scope, sharing: Sharing) -> Volume {
     }
 }
 
-/// The task with mounts of cluster volumes, each `SOURCE` or `SOURCE:ro`.
+/// Gives the task mounts of cluster volumes, each written as `SOURCE` or `SOURCE:ro`.
 pub fn mounting(task: Task, sources: &[&str]) -> Task {
     let mounts = sources.iter().enumerate().map(|(number, source)| Mount {
         r#type: mount::Type::Cluster.into(),

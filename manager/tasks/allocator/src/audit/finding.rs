@@ -234,7 +234,7 @@ impl Finding {
         )
     }
 
-    /// The objects that are concerned, by id.
+    /// Returns the IDs of the objects that the finding concerns.
     pub fn object_ids(&self) -> Vec<String> {
         let texts = |ids: &[&dyn ToString]| ids.iter().map(|id| id.to_string()).collect();
         match self {
@@ -275,7 +275,7 @@ fn id_of(owner: &Owner) -> Option<String> {
     }
 }
 
-/// How the owner of an address comes by another one.
+/// Returns advice on how to give the owner of an address a new one.
 fn renew(owner: &Owner) -> &'static str {
     match owner {
         Owner::Gateway | Owner::Reserved | Owner::Engines => {

@@ -18,7 +18,7 @@ use crate::{
 
 /// A network that spans nodes.
 pub(super) struct Overlay {
-    /// Its subnets, as far as they can be parsed. Empty before allocation.
+    /// The network's subnets that can be parsed. Empty before allocation.
     pub subnets: Vec<IpNet>,
     /// The addresses that are the network's own.
     pub own: Vec<(IpAddr, Owner)>,

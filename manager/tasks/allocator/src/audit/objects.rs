@@ -35,7 +35,8 @@ pub(super) struct Holders<'a> {
 }
 
 impl<'a> Holders<'a> {
-    /// As the tables have it: networks first, then services, nodes and tasks.
+    /// Returns the owner of each address in the tables, and adds problems to `findings`. Networks
+    /// are read first, then services, nodes and tasks.
     pub fn of(
         tables: &'a Tables,
         networks: &'a Networks,
@@ -194,7 +195,7 @@ impl<'a> Holders<'a> {
         }
     }
 
-    /// The requested networks that exist.
+    /// Returns the IDs of the requested networks that exist.
     fn targets(&self, configs: &[NetworkAttachmentConfig]) -> Vec<NetworkId> {
         let targets = configs.iter().filter_map(|config| config.target.parse::<NetworkId>().ok());
         let there = |id: &NetworkId| self.networks.0.get(id).is_some_and(|known| !known.is_gone);

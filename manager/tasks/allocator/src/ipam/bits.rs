@@ -14,7 +14,7 @@ pub enum Family {
 }
 
 impl Family {
-    /// The family of a subnet.
+    /// Returns the address family of a subnet.
     pub fn of(net: &IpNet) -> Family {
         match net {
             IpNet::V4(_) => Family::V4,
@@ -32,7 +32,7 @@ impl fmt::Display for Family {
     }
 }
 
-/// The address as a number.
+/// Converts an address to an integer.
 pub(super) fn number(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(v4) => v4.to_bits().into(),
@@ -40,7 +40,7 @@ pub(super) fn number(address: IpAddr) -> u128 {
     }
 }
 
-/// The number as an address.
+/// Converts an integer to an address of this family.
 pub(super) fn address(family: Family, number: u128) -> IpAddr {
     match family {
         // All numbers of the family have 32 bits.
@@ -49,19 +49,19 @@ pub(super) fn address(family: Family, number: u128) -> IpAddr {
     }
 }
 
-/// The first and the last number of a subnet.
+/// Returns the first and last address of a subnet, as integers.
 pub(super) fn bounds(net: &IpNet) -> (u128, u128) {
     (number(net.network()), number(net.broadcast()))
 }
 
-/// The subnet with this prefix length that begins at a number.
+/// Returns the subnet with this prefix length that begins at the address `number`.
 pub(super) fn net_at(family: Family, number: u128, prefix: u8) -> IpNet {
     IpNet::new_assert(address(family, number), prefix)
 }
 
-/// The numbers that hosts can have: not the network address (in IPv6 the anycast address of
-/// routers), and not the broadcast address. An IPv4 subnet of one or two addresses has neither (RFC
-/// 3021).
+/// Returns the range of host addresses in a subnet, as integers. It excludes the network address
+/// (in IPv6, the routers' anycast address) and the broadcast address. An IPv4 subnet of one or two
+/// addresses has neither (RFC 3021).
 pub(super) fn usable(net: &IpNet) -> Option<(u128, u128)> {
     let (first, last) = bounds(net);
     match net {

@@ -9,7 +9,7 @@ use skep_proto::ids::NetworkId;
 
 use super::{Family, Owner, list};
 
-/// Why a network gets no subnets, or an address cannot be had.
+/// Why a subnet or an address cannot be allocated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IpamError {
     /// All addresses are in use.
@@ -23,7 +23,7 @@ pub enum IpamError {
         network: NetworkId,
         /// The number of addresses.
         total: u128,
-        /// Where: subnets, or where a subnet has one, its range.
+        /// The exhausted subnets. A subnet that has an IP range is given as that range.
         subnets: Vec<IpNet>,
     },
     /// No block of the default pools is free.
@@ -169,7 +169,7 @@ pub enum IpamError {
 }
 
 impl IpamError {
-    /// The network that the error is about.
+    /// Returns the network that the error concerns.
     pub fn network(&self) -> &NetworkId {
         match self {
             IpamError::PoolExhausted { network, .. }

@@ -94,7 +94,7 @@ pub struct SubnetUsage {
     pub subnet: Subnet,
     /// The number of addresses in the range, or in the subnet if it has none.
     pub total: u128,
-    /// How many of these are held, by the gateway and reservations too.
+    /// The number of allocatable addresses that are in use, including the gateway and reservations.
     pub used: u128,
     /// The number of free addresses.
     pub free: u128,
@@ -264,23 +264,23 @@ impl Ipam {
             .any(|addresses| addresses.release(owner, address))
     }
 
-    /// The owner of an address.
+    /// Returns the owner of an address in a network.
     pub fn owner(&self, network: &NetworkId, address: IpAddr) -> Option<Owner> {
         let subnets = self.networks.get(network)?;
         subnets.iter().find(|a| a.subnet.net.contains(&address))?.owner(address)
     }
 
-    /// The subnets of a network; empty if it is unknown.
+    /// Returns the subnets of a network, or nothing if the network is unknown.
     pub fn subnets(&self, network: &NetworkId) -> impl Iterator<Item = Subnet> + '_ {
         self.networks.get(network).into_iter().flatten().map(|addresses| addresses.subnet)
     }
 
-    /// The usage of a network's subnets; empty if it is unknown.
+    /// Returns the usage of a network's subnets, or nothing if the network is unknown.
     pub fn usage(&self, network: &NetworkId) -> Vec<SubnetUsage> {
         self.networks.get(network).into_iter().flatten().map(Addresses::usage).collect()
     }
 
-    /// The networks that have subnets, by id.
+    /// Returns the IDs of the networks that have subnets.
     pub fn networks(&self) -> impl Iterator<Item = NetworkId> + '_ {
         self.networks.keys().copied()
     }

@@ -84,19 +84,19 @@ impl DefaultPools {
         DefaultPools::new(pools, prefix)
     }
 
-    /// The pools.
+    /// Returns the address ranges from which subnets are allocated.
     pub fn pools(&self) -> &[IpNet] {
         &self.pools
     }
 
-    /// The prefix length of the blocks.
+    /// Returns the prefix length of the blocks into which the pools are divided.
     pub fn subnet_prefix(&self) -> u8 {
         self.subnet_prefix
     }
 
-    /// The subnet for the ingress network of a new cluster; `None` if a block is as large. It is
-    /// the end of the largest pool: other networks get blocks from the beginning, and so do most
-    /// networks outside of the cluster.
+    /// Returns the subnet for the ingress network of a new cluster, or `None` if an ordinary block
+    /// is just as large. The subnet lies at the end of the largest pool, because other networks get
+    /// blocks from the beginning, as do most networks outside the cluster.
     pub fn ingress_subnet(&self) -> Option<IpNet> {
         let pools = self.pools.iter().filter(|pool| Family::of(pool) == Family::V4);
         let pool = pools.min_by_key(|pool| pool.prefix_len())?;
@@ -110,7 +110,7 @@ impl DefaultPools {
 #[derive(Debug)]
 pub(super) struct AddressSpace {
     pub(super) pools: DefaultPools,
-    /// For each pool the numbers of the blocks that some subnet reaches into.
+    /// For each pool, the indexes of the blocks that overlap an allocated subnet.
     blocks: Vec<RangeSet>,
     /// By the first address.
     subnets: BTreeMap<(Family, u128), (IpNet, NetworkId)>,
@@ -124,7 +124,7 @@ impl AddressSpace {
         AddressSpace { pools, blocks, subnets: BTreeMap::new(), last_block: None }
     }
 
-    /// The subnet that this one overlaps, and its network.
+    /// Returns an allocated subnet that overlaps `net`, and the network that owns it.
     pub fn overlapping(&self, net: &IpNet) -> Option<(IpNet, NetworkId)> {
         let family = Family::of(net);
         // They do not overlap, so if any overlaps this one, then the last one that begins before
@@ -176,8 +176,8 @@ impl AddressSpace {
         Some(block)
     }
 
-    /// The first free subnet of the pools that has the family and the size of `size`, and overlaps
-    /// none of `others`.
+    /// Finds the first free subnet in the pools that has the family and prefix length of `size`,
+    /// and overlaps none of `others`.
     pub fn find_like(&self, size: &IpNet, others: &[IpNet]) -> Option<IpNet> {
         let (family, prefix) = (Family::of(size), size.prefix_len());
         let fits = |pool: &&IpNet| Family::of(pool) == family && pool.prefix_len() <= prefix;
@@ -196,14 +196,15 @@ impl AddressSpace {
         })
     }
 
-    /// The first block of a pool, from this number on, that no subnet reaches into.
+    /// Finds the first block of pool `at`, starting at index `from`, that overlaps no allocated
+    /// subnet.
     fn free_block(&self, at: usize, from: u128) -> Option<(usize, u128)> {
         let last = self.block_number(at, bounds(&self.pools.pools[at]).1);
         let gap = (from <= last).then(|| self.blocks[at].first_gap(from, last))?;
         gap.map(|number| (at, number))
     }
 
-    /// The first and the last block of a pool that the subnet reaches into.
+    /// Returns the first and last block of pool `at` that the subnet overlaps.
     fn blocks_of(&self, at: usize, net: &IpNet) -> Option<(u128, u128)> {
         let pool = &self.pools.pools[at];
         if !overlap(pool, net) {
@@ -215,7 +216,7 @@ impl AddressSpace {
         Some((first, self.block_number(at, last.min(pool_last))))
     }
 
-    /// The number of the block that contains the address. The address is in the pool.
+    /// Returns the index of the block that contains the address. The address must be in pool `at`.
     fn block_number(&self, at: usize, address: u128) -> u128 {
         let pool = &self.pools.pools[at];
         // Zero if one block is the whole address space.
@@ -228,7 +229,7 @@ impl AddressSpace {
         net_at(Family::of(pool), bounds(pool).0 + offset, self.pools.subnet_prefix)
     }
 
-    /// How many bits of an address count within a block.
+    /// Returns the number of host bits in a block.
     fn block_bits(&self, pool: &IpNet) -> u32 {
         u32::from(pool.max_prefix_len() - self.pools.subnet_prefix)
     }
@@ -311,7 +312,7 @@ mod tests {
         }
     }
 
-    /// The next block, which is given back at once.
+    /// Allocates the next block, releases it at once, and returns it as text.
     fn next(space: &mut AddressSpace) -> String {
         let block = space.assign_block("n".parse().unwrap());
         block.inspect(|net| space.remove(net)).map_or("none".to_owned(), |net| net.to_string())

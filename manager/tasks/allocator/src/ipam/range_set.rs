@@ -61,7 +61,7 @@ impl RangeSet {
         true
     }
 
-    /// The smallest number from `first` to `last` that is not in the set.
+    /// Returns the smallest number from `first` to `last` that is not in the set.
     pub fn first_gap(&self, first: u128, last: u128) -> Option<u128> {
         let gap = match self.run_of(first) {
             Some((_, to)) => to.checked_add(1)?,
@@ -70,7 +70,7 @@ impl RangeSet {
         (gap <= last).then_some(gap)
     }
 
-    /// The run that the number is in.
+    /// Returns the run of consecutive numbers that contains `number`.
     fn run_of(&self, number: u128) -> Option<(u128, u128)> {
         let (from, to) = self.runs.range(..=number).next_back()?;
         (*to >= number).then_some((*from, *to))

@@ -29,8 +29,8 @@ impl SerialNumbers {
         }
     }
 
-    /// The next free number after the last allocated one, wrapping around; `None` if all are
-    /// allocated.
+    /// Allocates the next free number after the last allocated one, wrapping around. Returns `None`
+    /// if all are allocated.
     pub fn assign(&mut self) -> Option<u128> {
         let after = self.cursor.and_then(|cursor| cursor.checked_add(1));
         let from = after.filter(|from| (self.first..=self.last).contains(from));
@@ -71,13 +71,13 @@ impl SerialNumbers {
         released
     }
 
-    /// The number of numbers between the bounds.
+    /// Returns the size of the range, including allocated numbers.
     pub fn total(&self) -> u128 {
         // No pool of ours holds all 2^128: the callers leave at least one out.
         (self.last - self.first).saturating_add(1)
     }
 
-    /// The number of allocated ones.
+    /// Returns how many numbers are allocated.
     pub fn count(&self) -> u128 {
         self.count
     }

@@ -73,7 +73,7 @@ impl Addresses {
         Ok(addresses)
     }
 
-    /// The next free address that is not `withheld`, for `owner`.
+    /// Allocates the next free address that is not in `withheld` to `owner`.
     pub fn assign(&mut self, owner: Owner, withheld: &BTreeSet<IpAddr>) -> Option<IpNet> {
         let mut skipped = Vec::new();
         let found = loop {
@@ -130,7 +130,7 @@ impl Addresses {
         }
     }
 
-    /// The owner of the address.
+    /// Returns the owner of the address, if it is allocated.
     pub fn owner(&self, address: IpAddr) -> Option<Owner> {
         self.held.get(&number(address)).copied()
     }
@@ -140,7 +140,7 @@ impl Addresses {
         self.held.iter().map(|(number, owner)| (address(self.family(), *number), *owner))
     }
 
-    /// The usage of the subnet.
+    /// Returns how many of the subnet's addresses are used and free.
     pub fn usage(&self) -> SubnetUsage {
         let (total, used) = (self.serial.total(), self.serial.count());
         let (first, last) = bounds(&self.subnet.net);
@@ -149,12 +149,13 @@ impl Addresses {
         SubnetUsage { subnet: self.subnet, total, used, free: total - used, taken }
     }
 
-    /// The family.
+    /// Returns the subnet's address family.
     pub fn family(&self) -> Family {
         Family::of(&self.subnet.net)
     }
 
-    /// The addresses for automatic allocation.
+    /// Returns the range for automatic allocation: the configured IP range, or else the whole
+    /// subnet.
     pub fn pool(&self) -> IpNet {
         self.subnet.range.unwrap_or(self.subnet.net)
     }
@@ -164,9 +165,9 @@ impl Addresses {
     }
 }
 
-/// The address that engines use for their load balancers in an IPv6 subnet: the first free one,
-/// whatever the managers allocate. In IPv4 they use the address that the managers allocated to the
-/// node.
+/// Returns the address that engines use for their load balancers in an IPv6 subnet. They take the
+/// first free one, regardless of what the managers allocate. In IPv4 they use the address that the
+/// managers allocated to the node.
 pub fn engine_load_balancer_address(
     net: &IpNet,
     range: Option<&IpNet>,

@@ -81,7 +81,7 @@ struct Rival {
     machine: Machine,
     /// The session's count of heartbeats when this machine was last seen.
     last_count: u64,
-    /// How often that count had grown when this machine was seen again.
+    /// The number of times that the count had grown when this machine was seen again.
     proofs: u32,
 }
 

@@ -84,7 +84,7 @@ impl World {
         self.calls.push(Reverse((self.now + wait, agent, call)));
     }
 
-    /// The leader answers the calls that have arrived.
+    /// Simulates the leader answering the calls that have arrived.
     fn answer(&mut self) {
         let configured = period_for(DEFAULT_HEARTBEAT_PERIOD, self.agents.len());
         while let Some(Reverse((at, index, call))) = self.calls.peek().copied()
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// The first `count` nodes fall silent, or are back.
+    /// Makes the first `count` nodes fall silent, or come back.
     fn set_silent(&mut self, count: usize, silent: bool) {
         for index in 0..count {
             self.agents[index].silent = silent;

@@ -37,8 +37,9 @@ pub enum BeginError {
     Unreadable(#[from] ReadError),
 }
 
-/// The canary update for `new`, which is `old` with its next spec. `new` gets the stable spec as
-/// its previous one, and with canaries its update status. `version` is that of the store.
+/// Begins a canary update, if `new` needs one. `new` is the service `old` with its next spec. It
+/// gets the stable spec as its previous spec and, if there are canaries, its update status.
+/// `version` is the store's version.
 pub fn begin(
     tables: &Tables,
     old: &Service,

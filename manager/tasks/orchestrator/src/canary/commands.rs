@@ -14,7 +14,7 @@ use skep_store::{Tables, Tx};
 use super::CanaryUpdate;
 use crate::update::report;
 
-/// The services of a stack that have a canary update.
+/// Returns the services of a stack that have a canary update.
 pub fn of_stack(tables: &Tables, stack: &str) -> Vec<Arc<Service>> {
     let services = skep_records::canary::services(tables);
     services.filter(|service| labels::stack(service) == Some(stack)).cloned().collect()

@@ -54,14 +54,14 @@ pub struct CanaryUpdate {
 }
 
 impl CanaryUpdate {
-    /// The canary update of a service.
+    /// Reads the canary update of a service, if it has one.
     pub fn of(tables: &Tables, service: &Service) -> Result<Option<CanaryUpdate>, ReadError> {
         let Some(record) = skep_records::canary::get(tables, service)? else { return Ok(None) };
         let policy = ServiceSettings::of_service(service).canary_policy().ok().flatten();
         Ok(policy.map(|policy| CanaryUpdate { record, policy }))
     }
 
-    /// How many slots are canaries at this step.
+    /// Returns how many slots are canaries at the current step.
     pub fn limit(&self, tables: &Tables, service: &Service) -> usize {
         let tasks = match replicas(service) {
             Some(replicas) => usize::try_from(replicas).unwrap_or(usize::MAX),
@@ -70,7 +70,7 @@ impl CanaryUpdate {
         self.policy.canaries(self.record.step, tasks)
     }
 
-    /// The message of the update status.
+    /// Formats the message for the update status: the current step, followed by `detail`.
     pub(crate) fn message(&self, detail: &str) -> String {
         let steps = self.policy.steps();
         format!(
@@ -112,7 +112,7 @@ impl SlotService {
         SlotService { service: as_job(service), is_stable: false }
     }
 
-    /// The spec that the slot's tasks are made from.
+    /// Returns the spec from which the slot's tasks are created.
     pub(crate) fn source(&self) -> TaskSource<'_> {
         if self.is_stable {
             TaskSource::previous(&self.service)
@@ -122,7 +122,7 @@ impl SlotService {
     }
 }
 
-/// The service of a slot, with the spec that applies there.
+/// Returns the service of a slot, with the spec that applies to that slot.
 pub(crate) fn service_at(tables: &Tables, at: SlotId, now: Timestamp) -> Option<SlotService> {
     let (service, now) = (tables.get::<Service>(&at.service)?, UnixMicros::from(now).into());
     let has_canary = skep_records::canary::is_in_progress(tables, service);
@@ -152,7 +152,8 @@ fn keeps_previous_spec(tables: &Tables, service: &Service) -> bool {
         && !proof::is_recorded(tables, service)
 }
 
-/// The previous spec cannot run with other ports, which all tasks of a service share.
+/// Returns whether tasks can still run the previous spec. They cannot if the ports have changed,
+/// because all tasks of a service share them.
 fn can_run_previous_spec(service: &Service) -> bool {
     let (Some(spec), Some(previous)) = (&service.spec, &service.previous_spec) else {
         return false;

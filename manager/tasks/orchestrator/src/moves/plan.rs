@@ -36,7 +36,7 @@ const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The longest time between two plans while anything moves. Tasks of other slots, which moves wait
 /// for, cause none.
 const PLAN_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// When a move is tried again whose new task did not start.
+/// The delay before a move is retried if its new task did not start.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of task moves. It can be rebuilt from the store, except for the pauses after failed
@@ -47,7 +47,7 @@ pub(crate) struct Moves {
     slots: BTreeSet<SlotId>,
     /// Nodes that are being emptied.
     draining: BTreeSet<NodeId>,
-    /// When failed moves are tried again.
+    /// The time at which each failed move is retried.
     held: BTreeMap<SlotId, UnixMicros>,
     planned_at: UnixMicros,
     /// When to plan next.
@@ -78,7 +78,7 @@ impl Moves {
         }
     }
 
-    /// When to plan next, if anything moves.
+    /// Returns when to plan next, if any task is moving.
     pub(crate) fn due_at(&self) -> Option<UnixMicros> {
         self.due_at
     }

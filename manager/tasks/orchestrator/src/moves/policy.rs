@@ -101,7 +101,7 @@ pub(crate) struct ServiceMoves {
     replicas: usize,
     /// Slots with a running task.
     running: BTreeSet<Slot>,
-    /// Those that can be relied on: their task has not just been restarted.
+    /// The slots that can be relied on, because their task has not just been restarted.
     up: BTreeSet<Slot>,
     /// Slots in which a move is under way, or was within the update delay.
     moving: BTreeSet<Slot>,

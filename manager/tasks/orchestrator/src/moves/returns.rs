@@ -21,8 +21,8 @@ use skep_store::{Commit, Event, Kind, Selector, Store, Tables};
 
 use super::rebalance::{mark, rebalance};
 
-/// How long every node that came back must have stayed. Nothing moves to a node that comes and
-/// goes.
+/// How long every returned node must have been up before tasks move back. This keeps tasks off a
+/// flapping node.
 const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Nodes that came back, and since when they accept tasks.
@@ -71,7 +71,7 @@ impl Returns {
         }
     }
 
-    /// The time at which all returned nodes have been up for long enough.
+    /// Returns the time at which all returned nodes have been up for long enough.
     fn due_at(&self) -> Option<SystemTime> {
         self.by_time.last().map(|(since, _)| *since + STAY_MIN)
     }

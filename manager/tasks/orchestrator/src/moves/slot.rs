@@ -25,10 +25,9 @@ use crate::{
     unix_micros::UnixMicros,
 };
 
-/// How long a new task may search for a node, and its networks for addresses, before the move is
-/// given up.
+/// How long a new task may wait for a node and for network addresses before the move is abandoned.
 const START_WAIT: Duration = Duration::from_secs(10);
-/// When to ask again whether the service can do without the old task.
+/// The interval between checks for whether the service can do without the old task.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of a slot's move.
@@ -36,7 +35,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) enum SlotMove<'a> {
     /// No task of it moves.
     None,
-    /// Its task is to move.
+    /// A move is planned for the slot's task.
     Planned(TaskMove),
     /// A new task is on its way, or came within the update delay.
     Begun {
@@ -117,7 +116,7 @@ fn is_cancelled(task: &Task) -> bool {
         .is_some_and(|annotations| annotations.labels.contains_key(MOVE_CANCELLED_LABEL))
 }
 
-/// When the task was changed last.
+/// Returns when the task was last updated.
 pub(crate) fn updated_at(task: &Task) -> UnixMicros {
     task.meta.as_ref().and_then(|meta| meta.updated_at).unwrap_or_default().into()
 }

@@ -30,7 +30,7 @@ use crate::{
 /// A task that is to move.
 #[derive(Clone, Debug)]
 pub struct MovingTask {
-    /// Why it moves.
+    /// Why the task moves.
     pub reason: MoveReason,
     /// Whether its new task exists.
     pub begun: bool,
@@ -98,7 +98,7 @@ impl<'a> MoveReport<'a> {
         waits(moves.may_begin(at.slot).err().or_else(|| failure(&tasks).map(MoveWait::Failed)))
     }
 
-    /// The move of a new task that does not run yet, while its old one has stopped.
+    /// Describes the move of a new task that is not running yet although its old task has stopped.
     fn of_new(&self, service: &Service, task: &Task) -> Option<MovingTask> {
         let made = TaskMove::made(task).filter(|_| state(task) < TaskState::Running as i32)?;
         let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
@@ -111,7 +111,7 @@ impl<'a> MoveReport<'a> {
     }
 }
 
-/// The state of a new task, with what keeps it.
+/// Formats the state of a new task, with the error that holds it up, if any.
 fn progress(task: &Task) -> String {
     let status = task.status.as_ref();
     let state = status.map_or(TaskState::New, |status| status.state());
@@ -122,7 +122,7 @@ fn progress(task: &Task) -> String {
     }
 }
 
-/// Why the newest task of the slot, which was to replace the present one, has failed.
+/// Returns the error of the slot's newest task, if that task was created by a move and has failed.
 fn failure(tasks: &[&Arc<Task>]) -> Option<String> {
     let last =
         tasks.last().filter(|last| ended_by_itself(last) && TaskMove::made(last).is_some())?;

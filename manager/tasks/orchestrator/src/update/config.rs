@@ -42,7 +42,8 @@ pub(crate) struct UpdatePlan {
 }
 
 impl UpdatePlan {
-    /// The config that applies in the service's current state.
+    /// Builds the plan from the update or rollback config, whichever applies in the service's
+    /// current state.
     pub(in super::super) fn of(service: &Service) -> UpdatePlan {
         let rollback = state(service) == UpdateState::RollbackStarted;
         let default = UpdateConfig { parallelism: PARALLELISM_DEFAULT, ..Default::default() };
@@ -72,7 +73,7 @@ impl UpdatePlan {
     }
 }
 
-/// The state of the service's last update.
+/// Returns the state of the service's last update.
 pub(in super::super) fn state(service: &Service) -> UpdateState {
     service.update_status.as_ref().map_or(UpdateState::Unknown, UpdateStatus::state)
 }

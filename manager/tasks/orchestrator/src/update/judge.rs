@@ -100,7 +100,7 @@ pub(crate) struct Judge {
 }
 
 impl Judge {
-    /// The verdict on the update of a service; `None` if there is nothing to say.
+    /// Evaluates the update of a service. Returns `None` if there is no verdict to report.
     pub(crate) fn judge(
         &mut self,
         tables: &Tables,
@@ -151,8 +151,8 @@ impl Judge {
         Some(self.overdue(service, &new, now).unwrap_or_else(starting))
     }
 
-    /// The verdict on canaries that all run. `Some(None)` during the monitor time, and `None` while
-    /// a new leader has not evaluated the query of a step that holds.
+    /// Evaluates a step whose canaries are all running. Returns `Some(None)` during the monitor
+    /// time, and `None` while a new leader has not yet evaluated the query of a step that holds.
     fn hold(
         &mut self,
         service: &Service,
@@ -217,8 +217,8 @@ impl Judge {
         }))
     }
 
-    /// The failure of an update that has passed its progress deadline. Configured pauses do not
-    /// count.
+    /// Returns a failure if the update has passed its progress deadline. Configured pauses do not
+    /// count towards the deadline.
     fn overdue(&self, service: &Service, new: &[&Task], now: Instant) -> Option<Verdict> {
         let (settings, plan) = (ServiceSettings::of_service(service), UpdatePlan::of(service));
         let deadline = settings.update_deadline()?;
@@ -242,7 +242,7 @@ impl Judge {
         )))
     }
 
-    /// The query to evaluate now, if one is due.
+    /// Returns the query to evaluate now, if one is due, and schedules the next one.
     pub(crate) fn due_query(&mut self, gate: &Gate, now: Instant) -> Option<DueQuery> {
         let healthy = self.healthy.as_mut().filter(|healthy| healthy.next_query_at <= now)?;
         healthy.next_query_at = now + QUERY_INTERVAL;
@@ -289,8 +289,8 @@ impl Judge {
     }
 }
 
-/// The tasks of the service's spec. Most others are told apart once for their version, because
-/// comparing specs is slow.
+/// Returns the tasks that have the service's current spec. Comparing specs is slow, so it is done
+/// only once for each spec version.
 fn new_tasks<'t>(tables: &'t Tables, service: &Service) -> Option<Vec<&'t Task>> {
     let (spec, mut is_similar) = (&service.spec.as_ref()?.task, BTreeMap::new());
     let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).map(|task| &**task);

@@ -192,7 +192,8 @@ impl Update {
         (actions, None)
     }
 
-    /// The slot was started: with this task, or nothing had to be done.
+    /// Records that the update of a slot has begun with `task`. `None` means that nothing had to be
+    /// done.
     pub(crate) fn began(&mut self, slot: Slot, task: Option<NewTask>, now: UnixMicros) {
         match task {
             None => self.leave(slot, now),
@@ -262,7 +263,7 @@ impl Update {
         self.watched.contains_key(&task)
     }
 
-    /// The tasks that have to start.
+    /// Returns the new tasks that are not running yet.
     pub(crate) fn starting(&self) -> Vec<TaskId> {
         let starting = |phase: &Phase| match phase {
             Phase::Starting(task) => Some(*task),
@@ -277,7 +278,7 @@ impl Update {
             && self.in_change.keys().any(|slot| self.retried.contains(slot))
     }
 
-    /// The turn of the slot is over, if it was this task's.
+    /// Ends the slot's turn if the slot was waiting for this task to start.
     fn finish(&mut self, slot: Slot, task: TaskId, now: UnixMicros) {
         if self.in_change.get(&slot) == Some(&Phase::Starting(task)) {
             self.rest(slot, now);
@@ -328,7 +329,7 @@ impl Update {
         self.in_change.remove(&slot);
     }
 
-    /// The result, if there are too many failures.
+    /// Returns the outcome of the update if its failures exceed the allowed ratio.
     fn judge(&mut self) -> Option<UpdateOutcome> {
         let task = self.failed.take()?;
         let ratio = self.failures as f32 / self.total.max(1) as f32;

@@ -46,7 +46,7 @@ pub(in super::super) struct UpdateSetup<'a> {
     returned: Vec<Slot>,
     /// A slot that scaling has added. A failed release is tried there first, and stops nothing.
     added: Option<Slot>,
-    /// When the update began, if this one resumes it.
+    /// When the update originally began, if it is being resumed.
     resumed_from: Option<UnixMicros>,
 }
 
@@ -140,7 +140,7 @@ impl<'a> UpdateSetup<'a> {
         self.added.get_or_insert(slot);
     }
 
-    /// The update; `None` if there is nothing to do, or it is paused.
+    /// Builds the update. Returns `None` if there is nothing to do, or the update is paused.
     pub(in super::super) fn update(mut self) -> Option<Update> {
         if is_paused(self.service) || (self.dirty.is_empty() && self.resumed_from.is_none()) {
             return None;
@@ -179,7 +179,8 @@ impl<'a> UpdateSetup<'a> {
         })
     }
 
-    /// The tasks, but not the last one if it has only just started: a crash loop runs at times.
+    /// Returns the tasks without the last one if that has only just started, because even a task in
+    /// a crash loop runs briefly.
     fn without_unproven<'t, 'v>(&self, tasks: &'t [&'v Arc<Task>]) -> &'t [&'v Arc<Task>] {
         let has_just_started = |task: &Task| {
             task.status.as_ref().is_some_and(|status| {

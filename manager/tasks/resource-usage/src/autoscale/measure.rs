@@ -55,7 +55,8 @@ pub struct Meter<'m> {
 }
 
 impl Meter<'_> {
-    /// The higher result counts. If one of the two has no data, the other can only add tasks.
+    /// Computes the needed replicas from the CPU target and from the query, and returns the higher
+    /// result. If one of the two has no data, the other can only add tasks.
     pub async fn measure(
         &self,
         service: &Service,

@@ -9,9 +9,9 @@ const TOLERANCE: f64 = 0.1;
 /// One step adds this many tasks or doubles them, whichever is more.
 const GROWTH_MIN: u64 = 4;
 
-/// The replicas for a total `load`, in units of what one task should take. It was measured on all
-/// but `unmeasured` of the `current` tasks. Those count as idle if the service would grow, and as
-/// on target if it would shrink.
+/// Returns the replicas needed for a total `load`, which is in units of one task's target load. The
+/// load was measured on all but `unmeasured` of the `current` tasks. Unmeasured tasks count as idle
+/// if the service would grow, and as on target if it would shrink.
 pub fn needed(current: u64, unmeasured: u64, load: f64) -> u64 {
     let is_growing = load > current.saturating_sub(unmeasured) as f64;
     let load = if is_growing { load } else { load + unmeasured as f64 };
@@ -32,8 +32,8 @@ impl Stabilizer {
         Stabilizer([(now, current)].into())
     }
 
-    /// The next number of replicas: more at once, and fewer only if no result within `window` was
-    /// higher.
+    /// Returns the next number of replicas. Scales up at once, but scales down only if no result
+    /// within `window` was higher.
     pub fn next(&mut self, now: Instant, window: Duration, current: u64, needed: u64) -> u64 {
         let needed = needed.min(current.saturating_add(current.max(GROWTH_MIN)));
         self.0.retain(|(time, _)| now - *time < window);

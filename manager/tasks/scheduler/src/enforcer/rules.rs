@@ -29,8 +29,8 @@ pub fn reads_differently(old: &Node, new: &Node) -> bool {
         || addr(old) != addr(new)
 }
 
-/// The tasks whose constraints the node does not meet, or whose reservations no longer fit. Older
-/// tasks take precedence.
+/// Returns the node's tasks whose constraints it does not meet, or whose reservations no longer
+/// fit. Older tasks take precedence.
 pub fn misplaced(tables: &Tables, node: &Node) -> Vec<TaskId> {
     let Ok(id) = node.id.parse::<NodeId>() else { return Vec::new() };
     if !is_active(node) {
@@ -51,9 +51,10 @@ pub fn misplaced(tables: &Tables, node: &Node) -> Vec<TaskId> {
     rejected.filter_map(|task| task.id.parse().ok()).collect()
 }
 
-/// The service's current constraints count. After an update that changes only the constraints,
-/// tasks keep the old ones in their spec if their node meets the new ones. During an update a
-/// task's own constraints suffice: the update decides when it stops.
+/// Returns whether the node meets the current constraints of the task's service. The task's own
+/// spec may be stale: after an update that changes only the constraints, a task keeps the old ones
+/// if its node meets the new ones. During an update the task's own constraints suffice, because the
+/// update decides when it stops.
 fn meets_constraints(tables: &Tables, task: &Task, node: &Node) -> bool {
     let meets = |spec: Option<&TaskSpec>| {
         let placement = spec.and_then(|spec| spec.placement.as_ref());

@@ -131,7 +131,7 @@ fn constraints(requirements: &Requirements, node: &Node) -> String {
     failing.join("; ")
 }
 
-/// The node's platform as `os/arch`.
+/// Formats the node's platform as `os/arch`.
 pub fn platform_of(node: &Node) -> String {
     let platform = node.description.as_ref().and_then(|d| d.platform.as_ref());
     match platform {
@@ -140,7 +140,7 @@ pub fn platform_of(node: &Node) -> String {
     }
 }
 
-/// The platforms that are asked for.
+/// Formats the required platforms as a comma-separated list.
 pub fn platforms(requirements: &Requirements) -> String {
     let any = |text: &str| if text.is_empty() { "any".to_owned() } else { text.to_owned() };
     let wanted =

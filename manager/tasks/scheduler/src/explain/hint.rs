@@ -21,8 +21,8 @@ use crate::{
 /// Label values listed in a hint.
 const VALUES_NAMED_MAX: usize = 8;
 
-/// How to satisfy the filter. `failing` are the nodes that fail at it, `near` those that fail at no
-/// other one, and `all` every node.
+/// Returns advice on how to satisfy the filter. `failing` are the nodes that it rejects, `near`
+/// those that no other filter rejects, and `all` every node.
 pub fn hint(
     filter: Filter,
     spec: &GroupSpec,
@@ -189,7 +189,7 @@ fn resources(spec: &GroupSpec, nodes: &[&NodeInfo]) -> String {
     )
 }
 
-/// How many nodes meet each constraint, and which values the nodes have.
+/// Describes how many nodes meet each constraint, and which values the nodes have.
 pub fn constraints(spec: &GroupSpec, all: &[&NodeInfo]) -> String {
     let Some(constraints) = &spec.requirements.constraints else {
         return "correct the constraints: at least one is invalid".to_owned();

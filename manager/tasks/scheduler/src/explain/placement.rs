@@ -90,7 +90,8 @@ fn rejection(
     })
 }
 
-/// The hints of the filters, that of the one that alone keeps the most nodes away first.
+/// Returns the hints of the filters, ordered by how many nodes each filter alone rejects, highest
+/// first.
 fn hints(rejections: &[FilterRejection], no_nodes: bool) -> Vec<String> {
     if no_nodes {
         return vec!["there are no nodes: join one with `skep swarm join`".to_owned()];

@@ -3,7 +3,7 @@
 use super::hint::constraints;
 use crate::{filter::Filter, nodes::NodeInfo, requirements::GroupSpec, state::SchedulerState};
 
-/// Which constraints exclude nodes. `None` if every node meets them.
+/// Describes which constraints exclude nodes. Returns `None` if every node meets them.
 pub fn excluded_by_constraints(state: &SchedulerState, spec: &GroupSpec) -> Option<String> {
     let nodes: Vec<&NodeInfo> = state.nodes().iter().map(|(_, node)| node).collect();
     let meets = |node: &&&NodeInfo| {

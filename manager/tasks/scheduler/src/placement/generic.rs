@@ -31,9 +31,9 @@ impl Free {
 pub struct Shortage {
     /// The kind.
     pub kind: String,
-    /// How many are asked for.
+    /// The amount that is requested.
     pub wanted: i64,
-    /// How many are free.
+    /// The amount that is free.
     pub free: i64,
 }
 
@@ -51,7 +51,7 @@ impl GenericPool {
         pool
     }
 
-    /// The first kind of which less is free than is wanted.
+    /// Returns the first kind of resource of which less is free than is wanted.
     pub fn shortage(&self, wanted: &BTreeMap<String, i64>) -> Option<Shortage> {
         let short = |(kind, &wanted): (&String, &i64)| {
             let free = self.kinds.get(kind).map_or(0, Free::count);

@@ -17,7 +17,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// The reservation of a task with this spec.
+    /// Returns the resources that a task with this spec reserves.
     pub fn of(spec: Option<&TaskSpec>) -> Reservation {
         let resources = spec.and_then(|spec| spec.resources.as_ref());
         resources.and_then(|r| r.reservations.as_ref()).map_or_else(Reservation::default, asked)

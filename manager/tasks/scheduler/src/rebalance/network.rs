@@ -40,7 +40,8 @@ pub(super) struct Arc {
     pub max: i64,
     /// The part of the cost that it counts for.
     pub part: usize,
-    /// For tasks of a service on a node: how many are there now. Each one more is a move.
+    /// On an edge for a service's tasks on a node, the number of tasks that are there now. Each
+    /// additional task is a move.
     pub home: Option<i64>,
     /// The resources that each further task needs on the node.
     pub room: Option<RoomNeeded>,
@@ -138,8 +139,8 @@ impl Network {
         false
     }
 
-    /// The changes of all cycles among the last steps to each vertex. Every one of them costs less
-    /// than nothing.
+    /// Returns the changes on all cycles formed by the last step to each vertex. Every such cycle
+    /// has a negative cost.
     fn cycles(&self, reached_by: &[Option<Change>]) -> Vec<Change> {
         let mut seen_from = vec![usize::MAX; reached_by.len()];
         let mut changes = Vec::new();

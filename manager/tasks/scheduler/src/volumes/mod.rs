@@ -158,7 +158,7 @@ impl Volumes {
         in_use.map_or(Ok(attachments), Err)
     }
 
-    /// The member of the mount's group that the slot keeps.
+    /// Returns the volume in the mount's group that the task's slot already owns.
     fn kept(
         &self,
         requirements: &Requirements,
@@ -229,7 +229,7 @@ impl Volumes {
         rules::check_use(volume, new, others.map(|(_, user)| *user))
     }
 
-    /// The number of other volumes of this plugin that the node has or gets.
+    /// Counts the other volumes of this plugin that the node has or is about to get.
     fn count_others(
         &self,
         id: VolumeId,

@@ -14,7 +14,7 @@ use skep_proto::{
     },
 };
 
-/// Why a task cannot have a volume on a node. Each text follows the name of the volume.
+/// Why a task cannot use a volume on a node. Each message is written to follow the volume's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Obstacle {
     #[error("does not exist")]

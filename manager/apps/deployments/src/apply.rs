@@ -28,7 +28,7 @@ const OVERHEAD_BYTES: usize = 64 << 10;
 /// and their extensions.
 const WRITE_CHANGES_MAX: usize = 8;
 
-/// For whom writes are made; by default for the manager itself.
+/// The identity on whose behalf writes are made. The default is the manager itself.
 #[derive(Default)]
 pub(crate) struct Writer<'w> {
     pub stack: &'w str,
@@ -211,8 +211,9 @@ pub(crate) fn apply_one(
     Ok(())
 }
 
-/// The service to update. Control loops change its status all the time; only a new spec, or a new
-/// run of a job without a schedule, makes the update fail as a conflict.
+/// Returns the current version of a service, to be updated. Control loops change its status all the
+/// time, so the update fails as a conflict only if the service has a new spec since `seen`, or is
+/// an unscheduled job with a new run.
 fn unchanged(tables: &Tables, seen: &Service) -> Result<Service, ControlError> {
     let mut current = Service::clone(wanted(tables, &seen.id)?);
     if current.spec_version != seen.spec_version

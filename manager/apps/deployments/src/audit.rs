@@ -4,7 +4,8 @@ use skep_control::audit_summary;
 use skep_proto::skep::{ChangeAction, DeploymentPlan};
 use tonic::Response;
 
-/// The response to a submitted deployment: with the summary, and without the specs.
+/// Builds the response to a submitted deployment. It includes the audit summary, and omits the
+/// specs.
 pub(crate) fn response(mut plan: DeploymentPlan) -> Response<DeploymentPlan> {
     let changes = describe(&plan);
     for service in &mut plan.services {

@@ -34,7 +34,8 @@ use crate::{Deployer, stop::may_run};
 
 /// A node that hangs holds the lock of the stack for this long.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a deployment waits for a volume: a backup may have it, or its node may reboot.
+/// How long a deployment waits for a volume, which may be locked by a backup or be on a rebooting
+/// node.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// How long a rollback waits for a volume, before it continues without restoring the files. This is
 /// long enough for a new leader to hear from the nodes.
@@ -227,7 +228,8 @@ async fn merge(
     }
 }
 
-/// The client has checked this too, but the volume may have changed since.
+/// Fails if the new files conflict with changes in the volume. The client has checked this too, but
+/// the volume may have changed since.
 fn check_possible(list: &VolumeFiles, found: &MergedFiles) -> Result<(), NoFiles> {
     if found.conflicts.is_empty() {
         return Ok(());

@@ -52,7 +52,7 @@ const KEY_LENGTH_MAX: usize = 16;
 /// Bounds the record of a deployment.
 const RUN_IMAGES_MAX: usize = 100;
 
-/// For each job by its ID, the checks since its lease was renewed.
+/// The number of checks since each job's lease was last renewed, by job ID.
 pub(crate) type Leases = Mutex<HashMap<String, u32>>;
 
 impl Deployer {
@@ -275,7 +275,8 @@ fn task_of<'t>(tables: &'t Tables, job_id: &str) -> Result<Option<&'t Task>, Con
     Ok(tasks_of(tables, job).max_by_key(|task| created_at(task)))
 }
 
-/// The spec has the registry credentials.
+/// Returns a copy of the task with only its identity and state. The spec is left out because it
+/// contains registry credentials.
 fn brief(task: &Task) -> Task {
     Task {
         id: task.id.clone(),

@@ -75,7 +75,7 @@ fn has_lost_rights(tables: &Tables, deployment: &Deployment, revoked: Revoked<'_
     }
 }
 
-/// The rights by which this author submits the request; `None` for root.
+/// Returns the identity and rights with which the author submits the request, or `None` for root.
 pub(crate) fn submitter(
     tables: &Tables,
     author: &Author,

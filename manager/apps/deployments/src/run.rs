@@ -30,8 +30,8 @@ use tracing::{debug, info, warn};
 
 use crate::{Deployer, apply::Writer, files::NoFiles, revocation::check_not_cancelled};
 
-/// How often running deployments look at their services. It is cheaper than following each change
-/// of a task.
+/// The minimum interval at which running deployments poll their services. Polling is cheaper than
+/// following every task change.
 const STEP_INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// The interval for deployments that have not changed for a while: a canary may hold for days.
 const STEP_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ const FILES_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The state of one stack's control loop.
 struct Control {
     controller: Controller,
-    /// When to check whether the volumes have the files of the releases that run.
+    /// When to next check that the volumes have the files of the running releases.
     files_due_at: Option<Instant>,
     /// The number of the deployment that waits for its files, and since when.
     waiting: Option<(u64, Instant)>,
@@ -149,7 +149,8 @@ impl Deployer {
         stacks
     }
 
-    /// For writes that the next deployment or the next leader repeats.
+    /// Applies writes, and only logs a failure. Use this for writes that the next deployment or the
+    /// next leader repeats.
     async fn apply_or_log(&self, writes: &[Write]) {
         if let Err(failed) = self.apply(writes, &Writer::default()).await {
             debug!(error = %failed.error, "updating the history of a stack failed");

@@ -32,8 +32,8 @@ use crate::{Deployer, apply::Writer, audit, projects, revocation, validate};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
-/// How long a client waits for a change before it asks again. So it notices a leader that does not
-/// run deployments.
+/// How long a client waits for a change before it asks again. Asking again lets it notice a leader
+/// that does not run deployments.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The service. Cheap to clone.
@@ -49,8 +49,8 @@ impl DeploymentsService {
         DeploymentsService { deployer, group }
     }
 
-    /// The gateway passes a call to a follower's own service if the leader does not know the
-    /// method.
+    /// Fails unless this manager is the leader. The gateway passes a call to a follower's own
+    /// service if the leader does not implement the method.
     fn check_leader<T>(&self, request: &Request<T>) -> Result<(), Status> {
         if self.deployer.store.leads() {
             return Ok(());

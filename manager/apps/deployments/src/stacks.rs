@@ -24,7 +24,7 @@ pub(crate) struct Stack {
 }
 
 impl Stacks {
-    /// The state of a stack. It is forgotten when nobody has it.
+    /// Returns the shared state of a stack. The state is dropped with the last reference to it.
     pub fn get(&self, name: &str) -> Arc<Stack> {
         let mut by_name = self.by_name.lock();
         if let Some(stack) = by_name.get(name).and_then(Weak::upgrade) {
@@ -38,9 +38,9 @@ impl Stacks {
         stack
     }
 
-    /// The lock to hold from reading a stack until the writes that follow from it are made.
+    /// Locks a stack. Hold the lock from reading the stack until the resulting writes are made.
     /// Otherwise the end of one deployment could remove a secret that the plan of the next one
-    /// counts on.
+    /// relies on.
     pub async fn lock(&self, name: &str) -> impl Send + use<'_> {
         let stack = self.get(name);
         (stack.writing.clone().lock_owned().await, self.all.read().await, stack)

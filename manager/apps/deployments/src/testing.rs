@@ -28,9 +28,9 @@ use tokio::time::sleep;
 
 use crate::Deployer;
 
-/// Its tasks crash a little later than the default monitor time.
+/// An image whose tasks crash shortly after the default monitor time.
 pub const CRASHES_LATER: &str = "crashes-later";
-/// Its tasks do not stop until a test ends them.
+/// An image whose tasks do not stop until a test ends them.
 pub const HANGS: &str = "hangs";
 
 pub struct World {
@@ -113,7 +113,8 @@ impl World {
         deployment
     }
 
-    /// Why a request is refused. Nothing may be written.
+    /// Submits a request that must be refused, and returns the error message. Asserts that nothing
+    /// was written.
     pub async fn refusal(&self, request: &DeploymentRequest) -> String {
         let before = self.objects();
         let status = self.deployer.submit(Default::default(), request.clone()).await.unwrap_err();
@@ -133,7 +134,7 @@ impl World {
         panic!("the deployment has not ended within an hour: {:#?}", self.history());
     }
 
-    /// The deployments of the stack `shop`, the newest first.
+    /// Returns the deployments of the stack `shop`, newest first.
     pub fn history(&self) -> Vec<Deployment> {
         let history = History::read(&self.store.view(), "shop").unwrap();
         history.records.into_iter().map(|record| record.deployment).collect()
@@ -143,14 +144,14 @@ impl World {
         self.store.view().find_one(By::Name(name.into())).cloned()
     }
 
-    /// The image of each service.
+    /// Returns the image of each service.
     pub fn images(&self) -> Vec<String> {
         let image =
             |mut spec: ServiceSpec| container(spec.task.as_mut().unwrap()).unwrap().image.clone();
         self.specs().into_values().map(image).collect()
     }
 
-    /// The specs of all services, with names in place of IDs.
+    /// Returns the specs of all services, with names in place of IDs.
     pub fn specs(&self) -> BTreeMap<String, ServiceSpec> {
         let view = self.store.view();
         let spec = |service: &Service| by_name(service.spec.as_ref().unwrap(), &*view);
@@ -159,8 +160,8 @@ impl World {
             .collect()
     }
 
-    /// The ID and the spec version of each service, network, secret and config, by kind and name;
-    /// without the history.
+    /// Returns the ID and spec version of each service, network, secret and config, by kind and
+    /// name. The deployment history is left out.
     pub fn objects(&self) -> BTreeMap<String, String> {
         fn add<T: Object>(
             store: &Store,
@@ -186,7 +187,7 @@ impl World {
         all
     }
 
-    /// How many tasks of a service were started.
+    /// Returns how many tasks of a service were started.
     pub fn starts(&self, service: &str) -> usize {
         self.starts.0.lock().get(service).copied().unwrap_or_default()
     }
@@ -243,7 +244,7 @@ pub fn named(name: &str) -> Option<Annotations> {
     Some(Annotations { name: name.into(), ..Default::default() })
 }
 
-/// The name and the label of an object of the stack `shop`.
+/// Returns the annotations of an object called `name` in the stack `shop`.
 pub fn of_shop(name: &str) -> Option<Annotations> {
     let labels = [(skep_deployer::names::STACK_LABEL.to_owned(), "shop".to_owned())].into();
     Some(Annotations { name: name.into(), labels, ..Default::default() })

@@ -59,7 +59,8 @@ impl<'t> Traefiks<'t> {
         self.options.iter().any(|options| options.has_challenge("httpchallenge"))
     }
 
-    /// How to make a proxy of the operator's Traefik.
+    /// Returns advice on how to turn the operator's own Traefik into a Skep proxy, unless it
+    /// already is one.
     pub fn first_step(&self) -> Option<String> {
         let (service, options) = self.iter().next().filter(|_| !self.are_proxies)?;
         Some(format!(
@@ -139,8 +140,8 @@ pub fn wildcard_advice(name: &str) -> String {
     format!("{ADD_ZONE}, and run \"skep certificate order '{name}'\"")
 }
 
-/// The names of routers with TLS for which Skep has no certificate, and nobody is known to order
-/// one. Each comes with its service.
+/// Returns the host names of TLS routers for which Skep has no certificate and nothing else is
+/// known to order one, each with its service.
 pub fn names_without_certificate(tables: &Tables, now: i64) -> BTreeMap<String, &Service> {
     let (sites, mut found) = (Sites::of(tables), BTreeMap::new());
     let options = &sites.traefiks.options;

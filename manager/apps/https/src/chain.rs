@@ -49,7 +49,8 @@ fn has_issuer(issued: &IssuedCertificate) -> bool {
     chain.first().is_some_and(|leaf| chain.iter().any(|other| has_signed(other, leaf)))
 }
 
-/// The name decides if the algorithm of the signature is not supported.
+/// Returns whether `issuer` has signed `leaf`. If the signature algorithm is not supported, only
+/// the issuer's name is compared.
 fn has_signed(issuer: &X509Certificate<'_>, leaf: &X509Certificate<'_>) -> bool {
     let verified = leaf.verify_signature(Some(issuer.public_key()));
     issuer.subject().as_raw() == leaf.issuer().as_raw()

@@ -30,7 +30,7 @@ use crate::{
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const PEM_BYTES_MAX: usize = 8 << 10;
 
-/// When the dashboard that has a name last called this manager, by that name.
+/// The time at which each dashboard last called this manager, by the dashboard's host name.
 #[derive(Default)]
 pub(crate) struct Calls(Mutex<BTreeMap<String, Instant>>);
 

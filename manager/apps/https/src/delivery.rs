@@ -52,7 +52,7 @@ struct Plan {
     digest: Bytes,
     checks: SiteChecks,
     checks_digest: Bytes,
-    /// Why the nodes keep the file that they have.
+    /// The error that prevents a new file from being built, so that nodes keep their current one.
     obstacle: Option<ReadError>,
     /// By the ID of the daemon.
     nodes: BTreeMap<String, ProxyNode>,

@@ -7,7 +7,7 @@ use tonic::Status;
 
 const TEXT_CHARS_MAX: usize = 400;
 
-/// Why something was not done with a certificate.
+/// The error of an operation on a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpsError {
     #[error("no such certificate: {0} (see 'skep certificate ls')")]

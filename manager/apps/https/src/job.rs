@@ -31,7 +31,7 @@ pub enum Job {
     CorrectDates,
 }
 
-/// The names that need a record, as far as there is room.
+/// Returns the names that need a new certificate record, up to the limit on the number of records.
 pub fn new_names<'s>(sites: &'s Sites<'_>, now: i64) -> Vec<&'s String> {
     let names = sites
         .names()
@@ -43,7 +43,7 @@ pub fn is_failing(record: &SiteCertificate) -> bool {
     record.failures > 0 || !record.check_problem.is_empty()
 }
 
-/// The next job of a name that has a record, and its time.
+/// Returns the next job for a name that has a record, and when it is due.
 pub fn next(
     sites: &Sites<'_>,
     record: &SiteCertificate,
@@ -76,8 +76,8 @@ pub fn next(
     [Some(order), check, trial, window].into_iter().flatten().min()
 }
 
-/// The seconds between the checks of a failing name. They grow as it gets less likely that
-/// somebody is waiting.
+/// Returns the seconds between checks of a failing name. The interval grows as it becomes less
+/// likely that somebody is waiting.
 fn check_interval(record: &SiteCertificate, now: i64) -> i64 {
     match record.failures {
         _ if now < record.created_at + CHECK_DELAY => 2,
@@ -157,7 +157,8 @@ async fn check(https: &Https, name: &str, token: &str) -> Option<String> {
     Some(down.unwrap_or(problem.text))
 }
 
-/// The CA tries only one address of a name, so one machine that is down can fail each order.
+/// Returns an explanation if `address` belongs to a machine that is down. The CA tries only one
+/// address of a name, so one such machine can make every order fail.
 fn down_machine(tables: &Tables, address: IpAddr) -> Option<String> {
     let machines = Vec::from_iter(node::machines(tables).filter(|node| {
         node.status.as_ref().is_some_and(|status| status.addr.parse() == Ok(address))

@@ -94,7 +94,7 @@ impl Https {
         })
     }
 
-    /// The time in seconds since 1970.
+    /// Returns the current time in Unix seconds.
     pub fn now(&self) -> i64 {
         seconds(self.clock.now())
     }

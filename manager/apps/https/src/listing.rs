@@ -26,7 +26,7 @@ use crate::{
 /// The service name that lists show for the dashboard. No real service can have this name.
 const DASHBOARD: &str = "(dashboard)";
 
-/// The names that the request selects, in order.
+/// Returns a certificate summary for each name that the request selects, in order.
 pub fn list(
     tables: &Tables,
     request: &ListCertificatesRequest,
@@ -184,7 +184,7 @@ fn record_obstacle(sites: &Sites<'_>, record: &SiteCertificate) -> Option<String
         .or_else(|| (sites.records.len() >= RECORDS_MAX).then(too_many))
 }
 
-/// Why no name gets an order.
+/// Returns why no certificate can be ordered for any name, if that is the case.
 pub(crate) fn order_obstacle(sites: &Sites<'_>) -> Option<String> {
     proxy_obstacle(sites).or_else(|| account_obstacle(sites.tables))
 }
@@ -207,7 +207,7 @@ pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     proxy_obstacle(&sites).or_else(|| route_obstacle(&sites, spec))
 }
 
-/// The names of a service's label whose requests go to another service.
+/// Describes the names in a service's label whose requests are routed to another service.
 pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
     let claimed = service
         .spec

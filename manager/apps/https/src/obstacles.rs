@@ -74,7 +74,8 @@ pub fn router_obstacle(
     .then(|| format!("no Traefik router has this name; add Host(`{name}`) to the rule"))
 }
 
-/// Only the options of a Traefik without a configuration file can be checked.
+/// Describes a missing or ignored option of a proxy. Only the options of a Traefik without a
+/// configuration file can be checked.
 fn missing_option(sites: &Sites<'_>) -> Option<String> {
     sites.traefiks.iter().filter(|_| !sites.proxies.is_empty()).find_map(|(proxy, options)| {
         let name = names::service(proxy);

@@ -59,7 +59,7 @@ fn private_key(text: &str) -> Result<PrivateKeyDer<'static>> {
     }
 }
 
-/// The certificates, with that of the key first.
+/// Parses the certificate chain from PEM text, and puts the certificate that matches `key` first.
 fn chain_of(text: &str, key: &PrivateKeyDer<'_>) -> Result<Vec<CertificateDer<'static>>> {
     let signer = skep_ca::provider().key_provider.load_private_key(key.clone_key());
     let signer = signer.map_err(|_| {

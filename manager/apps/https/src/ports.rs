@@ -22,7 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The names, and the paths, whose ports one request checks.
 const PROBES_MAX: usize = 32;
 
-/// The corrected label, if a route of the spec has the default port and the image exposes another.
+/// Suggests a corrected label if a route of the spec uses the default port and the image exposes a
+/// different one.
 pub fn advice(spec: &ServiceSpec, exposed: u16) -> Option<String> {
     let is_wrong = |site: &https::Site| !site.has_port() && site.port(spec) != exposed;
     https::sites(spec).iter().any(is_wrong).then(|| {

@@ -49,13 +49,13 @@ pub trait Nodes: Send + Sync {
         file: Bytes,
     ) -> std::result::Result<(), Status>;
 
-    /// The ID of each daemon whose link ends from now on, such as by a restart. It may skip some
-    /// when very many end together.
+    /// Streams the ID of each daemon whose link ends from now on, for example because it restarts.
+    /// Some may be skipped if very many end at once.
     fn ended_links(&self) -> BoxStream<'static, Arc<str>> {
         stream::pending().boxed()
     }
 
-    /// The port of a task, if its node says that the container exposes exactly one.
+    /// Returns the port of a task, if its node reports that the container exposes exactly one.
     async fn exposed_port(&self, _tables: &Tables, _task: &Task) -> Option<u16> {
         None
     }
@@ -74,8 +74,8 @@ pub struct Delivered {
     pub problem: Option<String>,
 }
 
-/// Why running proxies have none of these files. A new leader has no outcomes yet, so the proxies
-/// come from the store.
+/// Returns a problem for each running proxy that has none of the files with these `digests`. The
+/// proxies are read from the store, because a new leader has no delivery results yet.
 fn unconfirmed(
     sites: &Sites<'_>,
     delivered: &BTreeMap<String, Delivered>,
@@ -150,7 +150,7 @@ impl Proxies {
 }
 
 impl Https {
-    /// Why proxies do not have the current file.
+    /// Returns the reasons why proxies do not have the current file.
     pub fn delivery_problems(&self) -> Vec<String> {
         self.proxies.delivered.borrow().values().filter_map(|node| node.problem.clone()).collect()
     }
@@ -174,7 +174,7 @@ impl Https {
         }
     }
 
-    /// The state of a service's names, for `skep service explain`.
+    /// Describes the state of a service's host names, for `skep service explain`.
     pub async fn explain(&self, service_id: &str) -> Vec<String> {
         let view = self.store.view();
         let Some(service) =

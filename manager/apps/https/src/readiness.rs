@@ -36,7 +36,7 @@ type Waiting = BTreeMap<TaskId, Instant>;
 
 enum Verdict {
     Ready,
-    /// With the value of its label.
+    /// The task is waiting. The string is the value of its label.
     Waits(String),
 }
 

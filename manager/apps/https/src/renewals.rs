@@ -26,7 +26,8 @@ use crate::{
 
 /// Jobs of one kind at a time. Checks that wait for a timeout then delay no order.
 const JOBS_MAX: usize = 32;
-/// For results that cannot be stored. The delay after a failed order is in its record.
+/// The backoff after a result cannot be stored. The delay after a failed order is kept in the
+/// certificate's record instead.
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(60));
 
 struct Renewals<'h> {

@@ -142,7 +142,7 @@ impl Reservations {
         Ok(())
     }
 
-    /// The daemon has the file with these addresses, and no other.
+    /// Records that the daemon has the file with these addresses, and no other file.
     pub async fn confirm(&self, daemon_id: &str, routed: &Routed) {
         let mut state = self.state.lock().await;
         let holder = state.holders.entry(daemon_id.to_owned()).or_default();
@@ -153,7 +153,7 @@ impl Reservations {
         *holder = Holder { files, is_stale: false };
     }
 
-    /// The daemon does not answer.
+    /// Records that the daemon does not answer.
     pub async fn mark_stale(&self, daemon_id: &str) {
         let mut state = self.state.lock().await;
         if let Some(holder) = state.holders.get_mut(daemon_id).filter(|holder| !holder.is_stale) {

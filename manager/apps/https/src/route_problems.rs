@@ -16,11 +16,11 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Its requests fail.
+    /// Requests for the route fail.
     Refused,
     /// Traefik's own labels route to it without the options of its route.
     Bypassed,
-    /// Its requests go to another service or router.
+    /// Requests for the route go to another service or router.
     Hidden,
 }
 
@@ -40,7 +40,7 @@ impl<'t> RouteProblem<'t> {
     }
 }
 
-/// The problems of all services, the worst first.
+/// Returns the route problems of all services, worst first.
 pub fn all(tables: &Tables) -> Vec<RouteProblem<'_>> {
     let sites = Sites::of(tables);
     let mut found = Vec::new();
@@ -53,7 +53,7 @@ pub fn all(tables: &Tables) -> Vec<RouteProblem<'_>> {
     found
 }
 
-/// The problems that the selected services have or cause.
+/// Returns warnings for the route problems that the selected services have or cause.
 pub fn warnings(tables: &Tables, request: &ListCertificatesRequest) -> Vec<RouteWarning> {
     if !request.names.is_empty() {
         return Vec::new();
@@ -83,7 +83,8 @@ fn invalid_option<'t>(sites: &Sites<'t>, service: &'t Service) -> Option<RoutePr
     })
 }
 
-/// The list of certificates has the obstacle only for one service of each name.
+/// Returns what blocks the requests of a service that routes only paths of other services' names.
+/// The list of certificates reports an obstacle for only one service of each name.
 fn path_obstacle<'t>(sites: &Sites<'t>, service: &'t Service) -> Option<RouteProblem<'t>> {
     let spec = service.spec.as_ref().filter(|spec| https::is_routed(spec))?;
     let claims = https_route::claims(spec);

@@ -16,7 +16,7 @@ pub struct Matcher<'t> {
     pub service: &'t Service,
     /// `None` for a route of Skep.
     pub router: Option<String>,
-    /// Empty for all names.
+    /// The host name to match. Empty matches all names.
     pub host: String,
     /// The beginning of the request's path.
     pub path: String,
@@ -25,7 +25,7 @@ pub struct Matcher<'t> {
     /// Whether further conditions leave it only some of these requests.
     is_partial: bool,
     has_tls: bool,
-    /// Empty for all.
+    /// The entry points to match. Empty matches all of them.
     entry_points: BTreeSet<String>,
 }
 
@@ -95,12 +95,12 @@ impl<'t> Routers<'t> {
         Routers(all)
     }
 
-    /// The matchers that have a host name.
+    /// Returns the matchers that have a host name.
     pub fn with_host(&self) -> impl Iterator<Item = &Matcher<'t>> {
         self.0.values().flatten().filter(|matcher| !matcher.host.is_empty())
     }
 
-    /// The router that gets all requests of this matcher.
+    /// Returns the matcher of the router that takes all requests away from `hidden`, if any.
     pub fn hiding(&self, hidden: &Matcher<'_>) -> Option<&Matcher<'t>> {
         let rivals = self.0.get(&hidden.host).into_iter().chain(self.0.get("")).flatten();
         rivals.filter(|rival| rival.hides(hidden)).max_by_key(|rival| rival.priority)

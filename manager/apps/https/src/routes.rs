@@ -50,13 +50,14 @@ pub fn protection_text(spec: &ServiceSpec) -> Option<String> {
     (!needs.is_empty()).then(|| format!("visitors need {}", needs.join(" and ")))
 }
 
-/// The priority of a route in Traefik. The longer path wins.
+/// Returns the Traefik priority of a route. A path with more segments gets a higher priority.
 pub fn priority(path: &str) -> usize {
     NAME_PRIORITY + path.matches('/').count()
 }
 
 impl<'t> Sites<'t> {
-    /// If it fails, the service's routes must refuse everybody.
+    /// Reads the route options and password users of a service. On an error, the service's routes
+    /// must refuse all requests.
     pub fn policy(&self, service: &Service) -> Result<Policy, InvalidLabel> {
         let options = ServiceSettings::of_service(service).route_options()?;
         let users = match &options.password {
@@ -76,7 +77,7 @@ impl<'t> Sites<'t> {
         all.find(|one| one.spec.as_ref().is_some_and(https_route::is_protected)).unwrap_or(service)
     }
 
-    /// The names and paths of a service that Skep routes to it.
+    /// Returns the names and paths that Skep routes to a service.
     pub fn routes(&self, service: &Service) -> Vec<Route> {
         let Some(spec) = service.spec.as_ref().filter(|spec| https::is_routed(spec)) else {
             return Vec::new();
@@ -105,7 +106,7 @@ impl<'t> Sites<'t> {
         sites.filter(|site| self.has(service, &site.clone().into())).map(route).collect()
     }
 
-    /// The addresses in all routes, each with the ID of its task.
+    /// Returns the addresses in all routes, each with the ID of its task.
     pub fn routed_tasks(&self) -> BTreeMap<IpAddr, String> {
         let services =
             BTreeMap::from_iter(self.claims.values().map(|service| (&service.id, *service)));
@@ -113,7 +114,7 @@ impl<'t> Sites<'t> {
         tasks.filter_map(|task| Some((self.address(task, 0)?.ip(), task.id.clone()))).collect()
     }
 
-    /// The redirects of a service that Skep makes.
+    /// Returns the redirects that Skep serves for a service.
     pub fn redirects(&self, service: &Service) -> Vec<Redirect> {
         let all = service.spec.iter().flat_map(https_route::redirects);
         let claim = |entry: &Redirect| Claim { name: entry.from.clone(), path: String::new() };
@@ -129,7 +130,7 @@ impl<'t> Sites<'t> {
         self.claims.get(claim).is_some_and(|owner| owner.id == service.id)
     }
 
-    /// The service to which Skep's routes send a request.
+    /// Returns the service to which Skep's routes send a request for this name and path.
     pub fn receiver(&self, name: &str, path: &str) -> Option<&'t Service> {
         // Many services may have paths of one name, so only those that cover this one are looked
         // up, the longest first.
@@ -151,7 +152,7 @@ impl<'t> Sites<'t> {
         if best.is_empty() { others } else { best }
     }
 
-    /// The task's address on the network that most proxies are on.
+    /// Returns the task's address on the network that has the most proxies.
     pub fn address(&self, task: &Task, port: u16) -> Option<SocketAddr> {
         let addrs = task.networks.iter().filter_map(|attachment| {
             let ip = attachment.addresses.first()?.split('/').next()?.parse().ok()?;

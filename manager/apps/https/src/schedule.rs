@@ -13,8 +13,8 @@ pub const DAY: i64 = 24 * HOUR;
 const HOURLY_ATTEMPTS_MAX: usize = 4;
 /// The delays after the first failures. The last one repeats.
 const BACKOFF: [i64; 4] = [MINUTE, 10 * MINUTE, 100 * MINUTE, DAY];
-/// How long a failed check delays the first order. Behind NAT it fails although the CA gets
-/// through.
+/// How long a failed reachability check delays the first order. Behind NAT, the check fails even
+/// though the CA can connect.
 pub const CHECK_DELAY: i64 = MINUTE;
 /// After this many failures, a check that passes again no longer ends the backoff.
 const EARLY_RETRIES_MAX: u32 = 50;
@@ -27,17 +27,17 @@ pub fn lifetime(issued: &IssuedCertificate) -> i64 {
     issued.not_after.saturating_sub(issued.not_before)
 }
 
-/// When an uploaded certificate should be replaced.
+/// Returns when an uploaded certificate should be replaced.
 pub fn replacement_at(issued: &IssuedCertificate) -> i64 {
     issued.not_after - (lifetime(issued) / 3).min(30 * DAY)
 }
 
-/// When so little of a certificate's lifetime is left that somebody must act.
+/// Returns the time at which a certificate is so close to expiry that the operator must act.
 pub fn urgent_at(issued: &IssuedCertificate) -> i64 {
     issued.not_after - (lifetime(issued) / 6).min(7 * DAY)
 }
 
-/// The time of the next order, or of the next step of the open one.
+/// Returns when to place the next order, or to take the next step of the open order.
 pub fn order_at(record: &SiteCertificate) -> i64 {
     let wanted = if record.is_requested || !record.order_key.is_empty() {
         0
@@ -51,7 +51,8 @@ pub fn order_at(record: &SiteCertificate) -> i64 {
     wanted.max(record.retry_at).max(limited_until(record))
 }
 
-/// The time before which not even an administrator gets an order.
+/// Returns the time until which rate limits prevent an order, even if an administrator requests
+/// one.
 pub fn limited_until(record: &SiteCertificate) -> i64 {
     let oldest = record
         .attempts
@@ -61,8 +62,8 @@ pub fn limited_until(record: &SiteCertificate) -> i64 {
     record.limited_until.max(oldest.map_or(0, |at| at + HOUR))
 }
 
-/// When the record of a name without a service is removed. Until then, the service can come back
-/// without a new order, and without escaping the limits.
+/// Returns when to remove the record of a name that no service uses. Until then, the service can
+/// come back without a new order, and without bypassing the rate limits.
 pub fn removal_at(record: &SiteCertificate) -> i64 {
     let expiry = record.issued.as_ref().map_or(0, |issued| issued.not_after);
     expiry.max(record.limited_until).max(record.attempts.last().map_or(0, |at| at + HOUR))

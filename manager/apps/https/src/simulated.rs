@@ -8,7 +8,7 @@ thread_local! {
     static AUTHORITY: RefCell<Option<Arc<dyn Authority>>> = const { RefCell::new(None) };
 }
 
-/// The managers that this thread starts from now on order at `authority`.
+/// Makes the managers that this thread starts from now on order certificates from `authority`.
 pub fn set_authority(authority: Arc<dyn Authority>) {
     AUTHORITY.set(Some(authority));
 }

@@ -34,7 +34,7 @@ pub struct Planned {
     pub node_ids: BTreeSet<String>,
 }
 
-/// The checks as the leader plans them from these tables.
+/// Returns the site checks that the leader would plan from these tables.
 pub fn planned(tables: &Tables, now: i64) -> Planned {
     let sites = Sites::of(tables);
     let proxies = sites.proxy_tasks().filter(|task| sites.checked_port(task).is_some());
@@ -63,7 +63,7 @@ impl Sites<'_> {
         checks.into_values().take(RECORDS_MAX).collect()
     }
 
-    /// The requests for the names that users' routers serve.
+    /// Returns the site checks for the names that user-defined routers serve.
     fn router_requests(&self) -> Vec<(&Service, SiteCheck)> {
         let mut services = BTreeMap::<String, &Service>::new();
         for &service in &self.services {
@@ -121,7 +121,7 @@ impl Sites<'_> {
         requests.collect()
     }
 
-    /// The port of a running proxy to which visitors of port 443 get.
+    /// Returns the port of a running proxy that receives the traffic to port 443.
     pub fn checked_port(&self, task: &Task) -> Option<PortConfig> {
         let proxy = self.proxies.iter().find(|proxy| proxy.id == task.service_id)?;
         let ports = proxy.spec.as_ref()?.endpoint.iter().flat_map(|endpoint| &endpoint.ports);

@@ -25,7 +25,7 @@ pub struct Sites<'t> {
     pub traefiks: Traefiks<'t>,
     /// The proxies, and all services with names.
     pub services: Vec<&'t Service>,
-    /// For a name that several services have, one that gets no requests.
+    /// For each name that several services claim, one of the services that get no requests.
     pub standbys: BTreeMap<String, &'t Service>,
     /// The service to which Skep routes each name or path. If several have it, a protected one
     /// comes first, and then the oldest that is running.
@@ -96,7 +96,7 @@ impl<'t> Sites<'t> {
         sites
     }
 
-    /// The names of services and dashboards.
+    /// Returns the host names of all services and dashboards.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         let of_dashboards = self.dashboards.keys().filter(|name| !self.owners.contains_key(*name));
         self.owners.keys().chain(of_dashboards)
@@ -132,7 +132,7 @@ impl<'t> Sites<'t> {
         }
     }
 
-    /// The proxies that run or are about to, on nodes that are up.
+    /// Returns the proxy tasks that are running or about to run, on nodes that are up.
     pub fn proxy_tasks(&self) -> impl Iterator<Item = &'t Task> {
         self.proxies
             .iter()
@@ -140,7 +140,8 @@ impl<'t> Sites<'t> {
             .filter(|task| !is_on_lost_node(self.tables, task))
     }
 
-    /// The daemons on whose nodes a proxy may be running, also if they are down.
+    /// Returns the IDs of the daemons on whose nodes a proxy may be running, including nodes that
+    /// are down.
     pub fn proxy_daemon_ids(&self) -> BTreeSet<String> {
         let tasks = self.proxies.iter().flat_map(|service| proxy_tasks(self.tables, service));
         let nodes = tasks.filter_map(|task| self.tables.get_text::<Node>(&task.node_id));

@@ -53,7 +53,7 @@ pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
     format!("# Written by skepd. Put your own settings into other files.\n{file:#}\n").into_bytes()
 }
 
-/// The name of a router and of its service. Different names and paths get different ones.
+/// Returns the ID of a route's Traefik router and service. It is unique for each name and path.
 fn route_id(name: &str, path: &str) -> String {
     let escaped = path.chars().map(|c| match c {
         '/' => "__".to_owned(),
@@ -143,7 +143,7 @@ fn add_redirect(http: &mut Value, Redirect { from, to }: &Redirect) {
     });
 }
 
-/// The connection leaves the machine, so it has TLS, with a certificate on both sides.
+/// Adds the route to a dashboard. The connection leaves the machine, so it uses mutual TLS.
 fn add_dashboard(http: &mut Value, route: &DashboardRoute) {
     let id = format!("skep_dashboard_{}", route.name.replace('.', "_"));
     http["routers"][&id] = json!({

@@ -21,7 +21,7 @@ pub trait Transport: Send + Sync {
 
 pub struct Internet {
     client: reqwest::Client,
-    /// How errors call the server.
+    /// The name of the server in error messages.
     peer: &'static str,
 }
 
@@ -62,7 +62,7 @@ impl Transport for Internet {
     }
 }
 
-/// The delay that an answer asks for.
+/// Parses the delay in a response's `Retry-After` header, in seconds.
 pub fn retry_seconds(headers: &HeaderMap, now: SystemTime) -> Option<i64> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     text.parse().ok().or_else(|| {

@@ -19,8 +19,8 @@ pub fn is_ordered_wildcard(record: &SiteCertificate) -> bool {
     record.name.starts_with('*') && record.source() == Source::Adopted
 }
 
-/// The time from which the names below a wildcard get certificates of their own. One failed
-/// renewal is no reason for that: the CA allows only so many certificates a week.
+/// Returns the time from which the names below a wildcard get their own certificates. One failed
+/// renewal does not trigger that, because the CA limits the certificates per week.
 pub fn covers_until(wildcard: &SiteCertificate) -> i64 {
     match &wildcard.issued {
         Some(issued) if is_ordered_wildcard(wildcard) => schedule::urgent_at(issued),
@@ -31,7 +31,7 @@ pub fn covers_until(wildcard: &SiteCertificate) -> i64 {
 }
 
 impl Sites<'_> {
-    /// The wildcard certificate that a name uses or waits for, in place of one of its own.
+    /// Returns the wildcard certificate that a name uses or waits for instead of having its own.
     pub fn wildcard(&self, name: &str, now: i64) -> Option<&SiteCertificate> {
         let (_, parent) = name.split_once('.').filter(|(first, _)| *first != "*")?;
         let wildcard = self.records.get(&format!("*.{parent}"))?;

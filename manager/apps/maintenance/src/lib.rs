@@ -52,10 +52,11 @@ pub struct Maintenance {
 /// The operations that maintenance needs from the manager that runs it.
 #[async_trait::async_trait]
 pub trait Manager: Send + Sync {
-    /// The first problem that `skep doctor` finds, in words that stay the same while it lasts.
+    /// Returns the first problem that `skep doctor` finds. The text stays the same for as long as
+    /// the problem lasts.
     async fn problem(&self) -> Result<Option<String>, Status>;
 
-    /// How each service is doing, with its sites.
+    /// Returns the health of each service and its sites.
     async fn service_health(&self) -> Result<Vec<ServiceHealth>, Status>;
 
     /// Sends a command to the daemon with this ID. `FAILED_PRECONDITION` is its refusal.
@@ -66,14 +67,14 @@ pub trait Manager: Send + Sync {
 }
 
 impl Maintenance {
-    /// The leader's loops. Never returns; safe to drop.
+    /// Runs the leader's maintenance loops. Never returns. It is safe to drop the future.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::join!(images::run(&self), machines::run(&self));
         })
     }
 
-    /// The time in Unix seconds.
+    /// Returns the current time in Unix seconds.
     fn now(&self) -> i64 {
         unix_seconds(self.clock.now())
     }

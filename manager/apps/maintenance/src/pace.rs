@@ -14,8 +14,8 @@ pub const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the labels of services and nodes are read.
 pub const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// How long a new leader waits before it judges by the time. By then the nodes have reported to it,
-/// and its date is right after a reboot.
+/// How long a new leader waits before it makes time-based decisions. By then the nodes have
+/// reported to it, and its clock is correct after a reboot.
 const SETTLE_DELAY: Duration = Duration::from_secs(60);
 
 /// The pace of one loop.

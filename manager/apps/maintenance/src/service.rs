@@ -16,8 +16,8 @@ use crate::Maintenance;
 type Reply<T> = Result<Response<T>, Status>;
 
 impl Maintenance {
-    /// The leader's state, with every write that was acknowledged. The gateway passes a call to a
-    /// follower's own service if the leader does not know the method.
+    /// Returns the leader's state, including every acknowledged write. Fails on a follower, to
+    /// which the gateway passes a call if the leader does not implement the method.
     async fn current(&self) -> Result<View, Status> {
         self.group.read_barrier().await.map_err(ControlError::from)?;
         if self.store.leads() {

@@ -33,7 +33,7 @@ const WAIT_SECONDS_MAX: i64 = 10;
 /// order each 36 s.
 const BUSY_SECONDS_MAX: i64 = MINUTE;
 
-/// Its clones share one pace.
+/// An HTTP client for the CA. All its clones share one rate limit.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<dyn Transport>,

@@ -36,7 +36,7 @@ pub struct Cloudflare<'a> {
 }
 
 impl Cloudflare<'_> {
-    /// The zone with its ID and its name servers.
+    /// Looks up the zone at Cloudflare, and returns it with its ID and name servers filled in.
     pub async fn complete(&self) -> Result<DnsZone> {
         let name = &self.zone.name;
         let mut found = self.list(&format!("/zones?name={name}")).await?;
@@ -94,7 +94,7 @@ impl Cloudflare<'_> {
         Err(invalid("Cloudflare has too many TXT records of that name; remove the old ones"))
     }
 
-    /// The errors with the `harmless` codes count as a success.
+    /// Calls Cloudflare's API. Errors whose codes are in `harmless` count as success.
     async fn call(
         &self,
         method: Method,

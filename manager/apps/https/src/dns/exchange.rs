@@ -20,7 +20,7 @@ use crate::error::{Result, invalid};
 
 pub const PORT: u16 = 53;
 const UDP_TIMEOUT: Duration = Duration::from_secs(2);
-/// For the connection, and again for the answer.
+/// The timeout of a DNS query over TCP. It applies once to connecting, and again to the answer.
 const TCP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Without EDNS, a server sends at most 512.
 const DATAGRAM_BYTES_MAX: usize = 4096;

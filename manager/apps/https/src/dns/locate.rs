@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub const CHALLENGE_LABEL: &str = "_acme-challenge";
-/// Only a wildcard record answers for this label.
+/// A DNS label that nobody uses, so that only a wildcard record answers for it.
 const UNUSED_LABEL: &str = "_skep-unused";
 /// Ends a loop of CNAMEs.
 const ALIASES_MAX: usize = 8;
@@ -22,7 +22,8 @@ pub struct Location {
     pub record_name: String,
 }
 
-/// Where to write the challenge of a certificate; `None` if it is ordered with HTTP-01.
+/// Finds where to write the DNS challenge of a certificate. Returns `None` if the certificate is
+/// ordered with HTTP-01.
 pub async fn locate(https: &Https, name: &str) -> Result<Option<Location>> {
     let base = name.strip_prefix("*.");
     let mut record_name = format!("{CHALLENGE_LABEL}.{}", base.unwrap_or(name));
@@ -82,7 +83,7 @@ pub fn has_zones(tables: &Tables) -> bool {
     skep_records::list::<DnsZone>(tables, &[]).next().is_some()
 }
 
-/// The innermost zone that contains the name.
+/// Returns the most specific zone that contains the name.
 fn zone_of(tables: &Tables, name: &str) -> Result<Option<DnsZone>> {
     let suffixes = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
     let mut zones = suffixes.filter_map(|suffix| skep_records::get(tables, &[suffix]).transpose());

@@ -121,8 +121,9 @@ fn referral(answer: &Message, name: &str) -> Result<Option<Referral>> {
     Ok(is_delegated.then_some(Referral::Delegation))
 }
 
-/// The addresses of a name server. The primary has those within its zone, which the resolver of
-/// the machine may not know, or know from another view.
+/// Resolves the addresses of a name server. For a name within the zone, the primary server is asked
+/// first, because the machine's resolver may not know the name, or may answer from another DNS
+/// view.
 async fn addresses(zone: &DnsZone, name: &str) -> BTreeSet<IpAddr> {
     let mut found = BTreeSet::new();
     if zone.provider() == DnsProvider::Rfc2136 && is_within(name, &zone.name) {

@@ -51,7 +51,8 @@ async fn update(zone: &DnsZone, name: &str, record: Record) -> Result<()> {
     send(zone, message, &format!("change the TXT record {name}")).await.map(drop)
 }
 
-/// The query is signed too, because a server with several views chooses one by the key.
+/// Queries the zone's primary server. The query is signed like an update, because a server with
+/// several views chooses one by the key.
 pub async fn ask(zone: &DnsZone, name: &str, kind: RecordType) -> Result<Message> {
     send(zone, question(name, kind)?, &format!("give the records of {name}")).await
 }

@@ -67,7 +67,7 @@ impl Subject<'_> {
         Ok(Comparison { is_same: false, is_older, major_change, repeats })
     }
 
-    /// The last digest that is held, if it has the same images as the new one.
+    /// Returns the last held-back digest if it refers to the same images as the new digest.
     async fn repeated(
         &self,
         lookups: &mut Lookups<'_>,

@@ -14,7 +14,7 @@ pub struct Tag {
     pub digest: String,
     /// Whether the registry has refused the login, and has answered without it.
     pub is_login_stale: bool,
-    /// Why the registry has not answered, if the digest is that of a mirror.
+    /// The registry's error, if the digest came from a mirror because the registry did not answer.
     pub outage: Option<Arc<RegistryError>>,
 }
 

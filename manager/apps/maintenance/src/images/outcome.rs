@@ -138,7 +138,7 @@ pub fn remember(digests: &mut Vec<String>, digest: &str) {
     digests.truncate(TRIED_MAX);
 }
 
-/// The service and its spec with the image `to`, if it has `from` now.
+/// Returns the service and a copy of its spec with the image `to`, if its current image is `from`.
 fn with_image(tables: &Tables, id: &str, from: &str, to: &str) -> Option<(Service, ServiceSpec)> {
     let service = tables.get_text::<Service>(id)?;
     if image_of(service.task_spec()) != from {

@@ -23,7 +23,8 @@ use tonic::Status;
 
 use crate::Maintenance;
 
-/// For this long after its end, a command may still be following an update, so it is kept.
+/// The minimum time to keep the record of an ended update, because a command may still be following
+/// the update.
 const FOLLOWED_SECONDS: i64 = 3 * 3600;
 /// The records that one transaction removes.
 const REMOVALS_MAX: usize = 100;
@@ -58,7 +59,7 @@ impl Maintenance {
     }
 }
 
-/// These services, and those that change with them.
+/// Returns these services and those that must be updated together with them.
 pub fn with_others(tables: &Tables, services: &[Arc<Service>]) -> Vec<Arc<Service>> {
     let (applications, mut all) = (Applications::new(tables), BTreeMap::new());
     for service in services {

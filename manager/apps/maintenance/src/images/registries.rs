@@ -22,13 +22,14 @@ pub struct Query {
 /// The registries of images.
 #[async_trait::async_trait]
 pub trait Registries: Send + Sync {
-    /// The digest that the image's tag has now.
+    /// Returns the digest that the image's tag currently points to.
     async fn digest(&self, query: &Query) -> Result<String, RegistryError>;
 
-    /// The major version, if the image is that of a known database.
+    /// Returns the major version, if the image is that of a known database.
     async fn database_version(&self, query: &Query) -> Result<Option<String>, RegistryError>;
 
-    /// The digest that a mirror has for the tag, which may be old; `None` if none has one.
+    /// Returns the digest that a mirror has for the tag, which may be stale. Returns `None` if no
+    /// mirror has one.
     async fn mirrored_digest(&self, _query: &Query) -> Option<String> {
         None
     }
@@ -45,7 +46,7 @@ pub trait Registries: Send + Sync {
 pub struct RegistriesHandle(Arc<OnceLock<Box<dyn Registries>>>);
 
 impl RegistriesHandle {
-    /// Only the first call counts.
+    /// Sets the registry client. Calls after the first have no effect.
     pub fn set(&self, registries: impl Registries + 'static) {
         self.0.get_or_init(|| Box::new(registries));
     }

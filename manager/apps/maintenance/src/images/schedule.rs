@@ -105,7 +105,8 @@ impl Schedule<'_> {
         Ok(())
     }
 
-    /// The services that have had no check and no update in their open window, by its beginning.
+    /// Returns the services that have had no check and no update in their open window, grouped by
+    /// the time at which the window opened.
     fn due_services(&mut self, now: i64) -> BTreeMap<i64, Vec<Arc<Service>>> {
         let view = self.maintenance.store.view();
         self.attempts.retain(|id, _| view.get_text::<Service>(id).is_some());
@@ -139,7 +140,7 @@ impl Schedule<'_> {
     }
 }
 
-/// The services that get their new images now, and the IDs of those that need another check.
+/// Returns the services to update now, and the IDs of those that need another check.
 fn outdated_and_unchecked(
     tables: &Tables,
     due: &[Arc<Service>],

@@ -20,7 +20,7 @@ use skep_store::Tables;
 /// The updates that run at a time, each in another stack.
 const RUNNING_MAX: usize = 4;
 
-/// The other work that the update waits for.
+/// Describes the other work that the update must wait for, if there is any.
 pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<String> {
     // A round that cannot be read reboots nothing.
     let is_restarting =
@@ -53,7 +53,8 @@ pub fn is_involved(update: &ImageUpdate, service: &Service) -> bool {
         || labels::stack(service) == Some(&update.stack)
 }
 
-/// Why the update could take a service away from its data: its new task may get another node.
+/// Returns a message if the update could separate a service from its data, because the new task may
+/// be placed on another node.
 pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     for service in update.services.iter().filter(|service| service.has_data) {
         if let Some(stored) = tables.get_text::<Service>(&service.id)
@@ -66,7 +67,7 @@ pub fn risk_for_data(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     None
 }
 
-/// Why a service is in no state for the update.
+/// Returns a message if a service is not in a state in which it may be updated.
 pub fn unready_service(update: &ImageUpdate, health: &[ServiceHealth]) -> Option<String> {
     for service in &update.services {
         let Some(health) = health.iter().find(|health| health.service_id == service.id) else {
@@ -85,7 +86,8 @@ pub fn unready_service(update: &ImageUpdate, health: &[ServiceHealth]) -> Option
     None
 }
 
-/// The other services whose sites work now: those of the stack, and for a proxy all.
+/// Returns the other services to watch during the update: those whose sites work now. They come
+/// from the same stack, or from all stacks if a proxy is updated.
 pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) -> Vec<String> {
     let is_of_proxy = is_of_proxy(tables, update);
     let mut watched = Vec::new();

@@ -258,7 +258,8 @@ impl Step<'_> {
     }
 }
 
-/// Why the update is no longer needed.
+/// Returns a message if the update is obsolete, because a service has a different image or was
+/// removed.
 fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     let changed = update.services.iter().find(|updated| {
         let service = tables.get_text::<Service>(&updated.id);
@@ -267,8 +268,8 @@ fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     changed.map(|service| format!("service {} has got another image, or was removed", service.name))
 }
 
-/// The IDs of the services that are backed up first. An application may migrate any database of its
-/// stack, in a step or when it starts.
+/// Returns the IDs of the services to back up before the update. An application may migrate any
+/// database of its stack, in a deployment step or when it starts.
 fn saved_services(tables: &Tables, update: &ImageUpdate) -> Vec<String> {
     let saved = tables
         .all::<Service>()

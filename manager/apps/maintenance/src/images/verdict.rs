@@ -27,7 +27,8 @@ use skep_store::Tables;
 
 use super::turn::{is_involved, is_of_proxy};
 
-/// How long the new tasks must run. Nodes need 35 s to report a site that fails.
+/// How long the new tasks must run for the update to succeed. Nodes need 35 s to report a failing
+/// site.
 const WATCH_SECONDS: u64 = 60;
 /// The time for the other services, which may restart after their database has.
 const RECOVERY_SECONDS: u64 = 180;
@@ -126,7 +127,8 @@ impl Evidence<'_> {
         verdict
     }
 
-    /// The verdict for a service with a problem. A machine that is away is no fault of the image.
+    /// Returns the verdict for a service that has a problem. A lost machine is not blamed on the
+    /// image.
     fn blame(&self, service: &Service, health: &ServiceHealth) -> Verdict {
         let why = format!("service {}: {}", names::service(service), health.summary);
         // A task from before the update counts only if it is still alive.
@@ -138,8 +140,8 @@ impl Evidence<'_> {
         Verdict::Failed(why)
     }
 
-    /// The failure of a proxy that serves none of the sites which worked before. Those have no
-    /// reason to recover by themselves.
+    /// Returns a failure if an updated proxy serves none of the sites that worked before. Those
+    /// sites have no reason to recover by themselves.
     fn silent_proxy(&self) -> Option<Verdict> {
         let others = self.watched_health().filter(|health| !self.is_updated(&health.service_id));
         let mut sites = others.flat_map(|health| &health.sites).peekable();
@@ -150,7 +152,8 @@ impl Evidence<'_> {
         Some(Verdict::Failed(format!("no site answers; {}: {}", first.name, first.summary)))
     }
 
-    /// The time since an engine last lost a task of the update or its stack, during the watch.
+    /// Returns the seconds since an engine last lost a task of the update or its stack, if that
+    /// happened during the watch period.
     fn seconds_since_power_cut(&self) -> Option<u64> {
         let services = self.tables.all::<Service>().filter(|it| is_involved(self.update, it));
         let tasks = services.flat_map(|service| tasks_of(self.tables, service));

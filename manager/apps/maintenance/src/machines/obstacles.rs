@@ -24,7 +24,8 @@ use skep_store::Tables;
 
 use super::stop;
 
-/// Why a machine must not restart now. A text is a name, unless its comment says otherwise.
+/// Why a machine must not restart now. The string in a variant is a name, unless its comment says
+/// otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("manager {0} does not answer, or is still joining")]
@@ -76,8 +77,8 @@ pub fn is_one_of_two(members: &[MemberState], node: &Node) -> bool {
     members.len() == 2 && members.iter().any(|member| member.node_id == reporter(node))
 }
 
-/// Why the machine must not stop now. A round asks this at each step, until the machine has got its
-/// command.
+/// Returns why the machine must not stop now, if there is a reason. A reboot round calls this at
+/// each step, until the machine has received its command.
 pub fn why_it_must_stay(
     tables: &Tables,
     members: &[MemberState],
@@ -123,8 +124,8 @@ fn is_changing(service: &Service) -> bool {
     matches!(phase, UpdatePhase::Updating | UpdatePhase::RollingBack) || phase.is_canary_step()
 }
 
-/// The work that a reboot of this machine would interrupt. A job counts only on this machine, and
-/// all other work counts anywhere in the swarm.
+/// Returns the work that a reboot of this machine would interrupt. A job counts only if it runs on
+/// this machine. All other work counts anywhere in the swarm.
 pub fn running_work(tables: &Tables, node: &Node) -> Option<Obstacle> {
     if let Some(run) = open_runs(tables).first() {
         return Some(Obstacle::BackupRun(run.title()));

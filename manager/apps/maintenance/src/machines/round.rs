@@ -36,7 +36,8 @@ use crate::{
     pace::{self, BUSY_INTERVAL, IDLE_INTERVAL, Pace},
 };
 
-/// How long a round waits for a healthy swarm. A window waits for as long as it is open.
+/// How long a reboot round waits for a healthy swarm. A round in a maintenance window waits for as
+/// long as the window is open.
 const WAIT_SECONDS: i64 = 30 * 60;
 /// The time for tasks to move. It covers the pull of a large image.
 const MOVE_SECONDS: i64 = 5 * 60;
@@ -148,7 +149,7 @@ impl Step<'_> {
         }
     }
 
-    /// Why the turn of a machine must not begin now.
+    /// Returns the first reason why a machine's turn must not begin now.
     async fn first_obstacle(
         &self,
         machine: &RebootedMachine,

@@ -124,7 +124,8 @@ impl Maintenance {
         Ok(RebootRound { machines, warnings, ..Default::default() })
     }
 
-    /// The turns of the machines that the request covers: workers first, and the leader last.
+    /// Returns the turns of the machines that the request covers: workers first, and the leader
+    /// last.
     fn in_order(
         &self,
         mut nodes: Vec<&Node>,
@@ -138,7 +139,8 @@ impl Maintenance {
     }
 }
 
-/// The turn of a machine in a round. `None` if it does not report, or needs no restart.
+/// Plans the turn of a machine in a round. Returns `None` if the machine does not report, or needs
+/// no restart.
 fn turn(node: &Node, samples: &Samples, request: &StartRebootsRequest) -> Option<RebootedMachine> {
     let report = samples.of_machine(node)?;
     let reboots = !request.daemon_only && (report.needs_reboot || !request.if_needed);
@@ -172,12 +174,12 @@ fn is_due(node: &Node, last: &RebootRound, now: i64) -> bool {
     !has_had_turn
 }
 
-/// When the node's window for reboots opened, if it is open now.
+/// Returns when the node's reboot window opened, if it is open now.
 pub fn window_opened_at(node: &Node, now: i64) -> Option<i64> {
     Window::from_label(pairing::label(node, REBOOT_WINDOW_LABEL)?).ok()??.opened_at(now)
 }
 
-/// Why the leader cannot restart anything on this machine.
+/// Returns why the leader cannot restart anything on this machine, or `None` if it can.
 pub fn why_unable(samples: &Samples, node: &Node) -> Option<&'static str> {
     let Some(report) = samples.of_node(node) else {
         return Some("no skepd with a Docker Engine reports from there");

@@ -203,7 +203,7 @@ fn set_availability(
     Ok(())
 }
 
-/// The tasks of services that have not ended on the node.
+/// Returns the service tasks on the node that have not ended.
 pub fn tasks<'t>(tables: &'t Tables, node: &Node) -> impl Iterator<Item = &'t Task> + use<'t> {
     let id = node.id.parse().into_iter();
     let all = id.flat_map(|id| tables.find::<Task>(By::Node(id))).map(|task| &**task);
@@ -231,7 +231,7 @@ fn can_move(tables: &Tables, task: &Task) -> bool {
     machines(tables).any(|other| node_accepts_tasks(other) && constraints.matches(other))
 }
 
-/// The time that the slowest task of the node may take to leave the proxies and to stop.
+/// Returns the seconds that the node's slowest task may take to leave the proxies and stop.
 fn stop_seconds(tables: &Tables, node: &Node) -> i64 {
     let time = |task: &Task| {
         let service = tables.get_text::<Service>(&task.service_id);

@@ -40,7 +40,8 @@ impl Folders {
     }
 }
 
-/// The engine names only the socket of its containerd.
+/// Finds the root folder of the engine's containerd from that process's open files, because the
+/// engine reports only its socket.
 async fn containerd_root(info: &Value) -> Option<PathBuf> {
     let socket = info["Containerd"]["Address"].as_str().unwrap_or(CONTAINERD_SOCKET);
     let pid = UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()?;

@@ -38,7 +38,8 @@ pub async fn run_in<T: Send + 'static>(
     .await?
 }
 
-/// The thread stays in the namespace, so it must not be one of a pool.
+/// Runs `work` on a new thread. A pool thread must not be used, because the thread stays in the
+/// network namespace that it enters.
 async fn on_new_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -66,7 +66,7 @@ fn socket(
     Ok(folder.join(text(&plugin["Id"])).join(text(&interface["Socket"])))
 }
 
-/// The socket of a plugin that the engine does not manage.
+/// Finds the socket of a legacy plugin, which the engine does not manage.
 fn legacy_socket(folder: &Path, name: &str) -> Option<PathBuf> {
     if name.contains('/') || name.starts_with('.') {
         return None;

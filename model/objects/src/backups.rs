@@ -61,7 +61,7 @@ pub struct BackupPolicy {
     pub is_default: bool,
     /// The sources of the mounts that the labels do not leave out, with their templates.
     selected: Vec<String>,
-    /// Those of them that the dump covers.
+    /// The selected volumes and host paths that the dump covers.
     dumped: Vec<String>,
     /// Whether the others are saved as files.
     saves_files: bool,
@@ -81,7 +81,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The data under which the dump is filed: its first volume, or else its first host path.
+    /// Returns the name under which the dump is stored: that of its first volume, or else of its
+    /// first host path.
     pub fn dump_name(&self) -> Option<&String> {
         let candidates = self.dumped.iter().chain(&self.uncertain);
         candidates.min_by_key(|name| data_names::path(name).is_some())
@@ -100,8 +101,9 @@ impl BackupPolicy {
         ServiceSettings::of(spec).backup_policy().ok()?
     }
 
-    /// Like [`of_spec`](Self::of_spec), for a swarm that has a repository. There, a service of a
-    /// project needs no label: its volumes and the project's folders are saved with a pause.
+    /// Returns the policy like [`of_spec`](Self::of_spec), for a swarm that has a repository.
+    /// There, a service of a project needs no label: its volumes and the project's folders are
+    /// backed up in pause mode by default.
     pub fn with_repository(spec: &ServiceSpec) -> Option<BackupPolicy> {
         let settings = ServiceSettings::of(spec);
         if settings.backup_mode().is_some() || settings.compose.get() != Some(true) {
@@ -121,7 +123,7 @@ impl BackupPolicy {
         Some(policy).filter(|policy| !policy.selected.is_empty())
     }
 
-    /// The command of a dump in these annotations, whether or not the other labels are valid.
+    /// Returns the dump command in these annotations, whether or not the other labels are valid.
     pub fn command_in(annotations: Option<&Annotations>) -> Option<String> {
         let spec = ServiceSpec { annotations: annotations.cloned(), ..Default::default() };
         ServiceSettings::of(&spec).dump_command()
@@ -171,7 +173,7 @@ impl WrittenData<'_> {
     }
 }
 
-/// The data of a task that a backup can have.
+/// Returns the volumes and host paths that a task writes and that can be backed up.
 pub fn written_data<'s>(
     task: Option<&'s TaskSpec>,
     service: &str,
@@ -190,7 +192,7 @@ pub fn written_data<'s>(
 }
 
 impl ServiceSettings<'_> {
-    /// The mode that the labels ask for; `None` if they ask for no backups.
+    /// Returns the backup mode that the labels ask for, or `None` if they ask for no backups.
     pub(crate) fn backup_mode(&self) -> Option<Mode> {
         if self.volume_backup.is_set() {
             return self.volume_backup.get().flatten();
@@ -202,7 +204,7 @@ impl ServiceSettings<'_> {
         Database::parse(labels::text(self.spec, labels::VOLUME_BACKUP)?)
     }
 
-    /// The user's command comes before that for the database.
+    /// Returns the dump command: the user's, or else the default one for the database.
     fn dump_command(&self) -> Option<String> {
         self.volume_backup_command.get().or_else(|| Some(self.database()?.dump_command()))
     }
@@ -342,7 +344,7 @@ impl ServiceSettings<'_> {
     }
 }
 
-/// The sources of the mounts at these targets.
+/// Returns the sources of the mounts at these target paths.
 fn sources_at(
     written: &[WrittenData<'_>],
     targets: &[String],
@@ -423,7 +425,7 @@ pub(crate) fn parse_targets(text: &str) -> Result<Vec<String>, InvalidValue> {
     })
 }
 
-/// How many backups are kept. Each count keeps its own, as with `restic forget`.
+/// How many backups are kept. Each count applies independently, as with `restic forget`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The newest backups.

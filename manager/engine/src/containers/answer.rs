@@ -198,8 +198,8 @@ impl Answerer {
         }
     }
 
-    /// The engine's description of the container, if that is the task's, and has the exec that the
-    /// call names.
+    /// Inspects the container. Fails unless it belongs to the call's task, and owns the exec that
+    /// the call names.
     async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
         let container = self.inspect("containers", id).await?;
         if call.task_id.is_empty()
@@ -215,7 +215,8 @@ impl Answerer {
         Ok(container)
     }
 
-    /// The ID of a task's container, which the managers learn only when it starts.
+    /// Looks up the ID of a task's container at the engine. The managers learn the ID only when the
+    /// container starts.
     async fn container_of_task(&self, task_id: &str) -> Result<String, Status> {
         if !task_id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Status::invalid_argument("invalid ID of a task"));

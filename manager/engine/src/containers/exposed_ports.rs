@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::socket_mounts::TASK_LABEL;
 
-/// The task and the port of each container in the engine's list that has exactly one TCP port.
+/// Returns the task ID and port of each container in the engine's list that has exactly one TCP
+/// port.
 pub fn in_list(listed: &Value) -> impl Iterator<Item = (String, u32)> {
     listed.as_array().into_iter().flatten().filter_map(|container| {
         let task_id = container["Labels"][TASK_LABEL].as_str()?;

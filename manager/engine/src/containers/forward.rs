@@ -40,7 +40,8 @@ pub async fn connect(container: &Value, port: u32) -> Result<tokio::net::TcpStre
     Ok(tokio::net::TcpStream::from_std(stream)?)
 }
 
-/// The error is that of the first address.
+/// Connects to the first address that accepts. If none does, returns the error of the first
+/// address.
 fn connect_to_any(addrs: &[IpAddr], port: u16) -> io::Result<TcpStream> {
     let mut attempts =
         addrs.iter().map(|addr| TcpStream::connect_timeout(&(*addr, port).into(), CONNECT_TIMEOUT));

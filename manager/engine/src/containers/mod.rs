@@ -168,7 +168,8 @@ fn serve(
     }
 }
 
-/// The other managers cannot ask a machine that has lost its address, but it can tell them.
+/// Keeps the node's report up to date about a lost address. The managers cannot reach a machine
+/// that has lost its address, but the machine can still reach them.
 async fn report_lost_address(
     mut address: watch::Receiver<AddressState>,
     report: watch::Sender<NodeReport>,

@@ -10,7 +10,7 @@ use skep_engine_api::server::engine;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tonic::Status;
 
-/// The ID of a container or an exec, if it is a whole one.
+/// Checks that `id` is the full ID of a container or an exec, and returns it.
 pub fn checked_id(id: &str) -> Result<&str, Status> {
     if id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         Ok(id)

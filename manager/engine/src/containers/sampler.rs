@@ -117,7 +117,7 @@ struct Sampler {
     previous: HashMap<String, Sample>,
     /// Forgotten when the engine is away, because it may return with others.
     folders: Option<Folders>,
-    /// When the first of the requests was sent that the engine has left unanswered.
+    /// When the first request was sent that the engine has not answered.
     silent_since: Option<Instant>,
     broken: BrokenContainers,
 }

@@ -36,7 +36,7 @@ pub struct Record(BTreeMap<String, Entry>);
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Entry {
-    /// When the last task with it was created, in seconds since 1970.
+    /// When the last task with this image was created, in Unix seconds.
     used_at: Option<i64>,
     /// Whether the engine was seen to pull or push it.
     is_in_registry: bool,
@@ -45,7 +45,7 @@ struct Entry {
 }
 
 impl Image {
-    /// The names by which a task or a person can ask for it. Tags come first.
+    /// Returns the names by which a task or a user can refer to the image, tags first.
     pub fn references(&self) -> impl Iterator<Item = &String> {
         let names = self.repo_tags.iter().chain(&self.repo_digests).flatten();
         // The containerd store can list a digest without its repository.
@@ -92,8 +92,8 @@ impl Record {
         self.0.retain(|id, _| ids.contains(id));
     }
 
-    /// The images that may be removed, in the order of their last use. The engine lists the newest
-    /// image first.
+    /// Returns the images that may be removed, in the order of their last use. `images` is in the
+    /// engine's order, newest first.
     pub fn removable(
         &self,
         images: &[Image],

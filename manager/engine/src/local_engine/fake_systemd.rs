@@ -27,14 +27,14 @@ thread_local! {
 }
 
 impl Systemd {
-    /// Also forgets the calls so far.
+    /// Installs this fake for the current thread, and clears the recorded calls.
     pub fn install(self) {
         SYSTEMD.set(Some(self));
         CALLS.take();
     }
 }
 
-/// The number of runs of `systemctl` whose arguments begin with this text.
+/// Counts the `systemctl` calls whose arguments begin with `start`.
 pub fn count_calls(start: &str) -> usize {
     CALLS.with_borrow(|calls| calls.iter().filter(|call| call.starts_with(start)).count())
 }

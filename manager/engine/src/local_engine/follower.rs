@@ -40,9 +40,9 @@ struct Membership {
     /// Whether the engine joined as paused only until it is paired.
     needs_activation: bool,
     is_paired: bool,
-    /// As in the last request for the pair.
+    /// Whether the last pairing request reported that the engine does not limit its logs.
     has_unlimited_logs: bool,
-    /// As in the last request for the pair.
+    /// Whether the last pairing request reported that the machine lacks IPVS.
     lacks_ipvs: bool,
 }
 
@@ -73,7 +73,7 @@ impl Follower {
         }
     }
 
-    /// The engine's node ID, if it is in the daemon's swarm.
+    /// Returns the engine's node ID, if the engine is in the daemon's swarm.
     pub fn node_id(&self) -> Option<String> {
         self.membership.engine_id.clone()
     }
@@ -83,7 +83,8 @@ impl Follower {
         self.ipvs.is_missing()
     }
 
-    /// With `may_restart`, the operator allows a restart of the engine and its containers.
+    /// Reconciles the engine's swarm membership with the daemon's once. `may_restart` means that
+    /// the operator allows a restart of the engine and its containers.
     pub async fn pass(
         &mut self,
         options: &Mutex<EngineJoinOptions>,

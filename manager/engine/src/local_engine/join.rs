@@ -78,7 +78,8 @@ pub async fn activate(daemon: &Daemon, id: &str) -> Result<(), Problem> {
     activated.map_err(|status| Problem::Leader(status.message().to_owned()))
 }
 
-/// The port on which the engine listens if an undo promotes it. It cannot be changed later.
+/// Returns the port on which the engine will listen if an undo promotes it to a manager. The port
+/// cannot be changed after the join.
 fn manager_port(daemon: &GetStatusResponse) -> u16 {
     let own = daemon.listen_addr.parse::<SocketAddr>();
     if own.is_ok_and(|addr| addr.port() == MANAGER_PORT) { FALLBACK_PORT } else { MANAGER_PORT }
@@ -88,16 +89,17 @@ fn is_manager(daemon: &GetStatusResponse) -> bool {
     daemon.role == Role::Manager.organizational_unit()
 }
 
-/// The address by which other machines know this one; the engine has the same. None if it is a
-/// name, or not known.
+/// Returns the IP address that the daemon advertises, which the engine shares. Returns `None` if
+/// the daemon advertises a host name, or the address is unknown.
 fn advertised_ip(daemon: &GetStatusResponse) -> Option<IpAddr> {
     let (host, _) = daemon.advertise_addr.rsplit_once(':')?;
     let ip: IpAddr = host.trim_matches(['[', ']']).parse().ok()?;
     (!ip.is_unspecified()).then_some(ip)
 }
 
-/// Where the engine can reach a manager, best first. That of this machine may advertise an address
-/// that only others reach.
+/// Returns the addresses at which the engine can reach a manager, best first. A local manager's
+/// listen address is included, because its advertised address may be reachable only from other
+/// machines.
 fn managers(daemon: &GetStatusResponse) -> Vec<String> {
     if !is_manager(daemon) {
         return daemon.managers.iter().map(|manager| manager.addr.clone()).collect();
@@ -111,7 +113,8 @@ fn managers(daemon: &GetStatusResponse) -> Vec<String> {
     std::iter::once(daemon.advertise_addr.clone()).chain(listen).collect()
 }
 
-/// The engine tries only one address.
+/// Returns the first address that accepts a connection. The engine itself would try only one
+/// address.
 async fn first_reachable(addrs: Vec<String>) -> Result<String, Problem> {
     for addr in &addrs {
         if let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await {

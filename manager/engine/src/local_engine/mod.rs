@@ -59,8 +59,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval for noticing a leader that knows pairs. A takeover waits for that.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// How long `init`, `join` and `leave` wait for the engine. After that it follows in the
-/// background.
+/// How long `init`, `join` and `leave` wait for the engine to follow the daemon. After that, this
+/// continues in the background.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long `set-address` waits for the engine, which stops its containers and restarts for it.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);

@@ -7,7 +7,7 @@ use skep_engine_api::server::engine::{Engine, get};
 
 use super::unit;
 
-/// The IDs of the tasks in the DNS records of an overlay network, if the engine lists them.
+/// Returns the IDs of the tasks in an overlay network's DNS records, if the engine lists them.
 pub async fn named_tasks(engine: &Engine, network_id: &str) -> Option<BTreeSet<String>> {
     let is_id = network_id.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if !is_id || unit::is_stopped(engine.socket()).await {

@@ -98,8 +98,8 @@ pub async fn proof(engine: &EngineInfo, daemon_id: &str) -> Result<Vec<u8>, Prob
         .map_err(|error| failed(chain(&error)))
 }
 
-/// The path of the daemon's socket, if the engine finds it there. It may not if one of them runs in
-/// a container, and it rejects tasks that mount a missing path.
+/// Returns the path of the daemon's socket, if the engine sees the socket at that path. That may
+/// not be so if either runs in a container, and the engine rejects tasks that mount a missing path.
 pub async fn socket_for_tasks(config: &EngineConfig) -> Option<String> {
     let path = fs::canonicalize(config.api_socket.as_ref()?).await.ok()?.to_str()?.to_owned();
     let own = fs::metadata(&path).await.ok()?;

@@ -92,7 +92,8 @@ async fn check() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The names of this machine's interfaces that the engine could have chosen.
+/// Returns the names of this machine's network interfaces that match the engine's pattern for VXLAN
+/// interfaces.
 fn engine_like_names() -> Vec<String> {
     let table = fs::read("/proc/self/net/dev").unwrap_or_default();
     let table = String::from_utf8_lossy(&table);
@@ -108,8 +109,8 @@ fn unused_of_engine(json: &[u8]) -> anyhow::Result<Vec<Interface>> {
     Ok(interfaces.filter(|interface| interface.is_of_engine() && interface.is_unused()).collect())
 }
 
-/// The engine's names are `vx-`, the VXLAN ID in six hexadecimal digits, `-`, and five characters
-/// of the network's ID.
+/// Parses the VXLAN ID from an interface name. The engine's names consist of `vx-`, the VXLAN ID in
+/// six hexadecimal digits, `-`, and five characters of the network's ID.
 fn id_in_name(name: &str) -> Option<u32> {
     let (id, network) = name.strip_prefix("vx-")?.split_once('-')?;
     u32::from_str_radix(id, 16).ok().filter(|_| (id.len(), network.len()) == (6, 5))

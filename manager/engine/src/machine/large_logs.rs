@@ -16,7 +16,8 @@ use crate::{containers::checked_id, socket_mounts::TASK_LABEL};
 const LARGE_BYTES_MIN: u64 = 1 << 30;
 const REPORTED_MAX: usize = 3;
 
-/// The largest logs of the containers in the engine's list. `data` is the engine's folder.
+/// Returns the largest logs of the containers in the engine's list. `data` is the engine's data
+/// folder.
 pub async fn in_list(listed: &Value, data: &Path) -> Vec<LargeLog> {
     let file = |container: &Value| {
         let id = checked_id(container["Id"].as_str()?).ok()?;

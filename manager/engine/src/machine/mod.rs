@@ -75,7 +75,7 @@ impl Machine {
         Ok(answer)
     }
 
-    /// The report, without the logs and the load.
+    /// Builds the machine's report, without the logs and the load.
     pub async fn report(&self) -> MachineReport {
         let has_systemd = self.has_systemd().await;
         let needs_reboot = spawn_blocking(|| packages::needs_reboot(Path::new("/"))).await;

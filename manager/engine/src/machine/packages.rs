@@ -44,7 +44,7 @@ fn booted_at() -> Option<i64> {
     Some(unix_seconds(SystemTime::now()) - uptime.split('.').next()?.parse::<i64>().ok()?)
 }
 
-/// The program that must end before a reboot.
+/// Returns the name of a running program that must finish before a reboot, if there is one.
 pub fn busy_program(root: &Path) -> Option<String> {
     if let Some((_, program)) = LOCKS.iter().find(|(path, _)| is_locked(&root.join(path))) {
         return Some((*program).to_owned());
@@ -55,7 +55,8 @@ pub fn busy_program(root: &Path) -> Option<String> {
     files.find_map(|file| blocker_of_shutdowns(&fs::read_to_string(file.path()).ok()?))
 }
 
-/// Only asks, because taking the lock for a moment would make an installation fail.
+/// Returns whether a process holds a lock on the file. This only queries the lock, because taking
+/// it even briefly could make a package installation fail.
 fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).is_ok_and(|holder| holder.is_some())

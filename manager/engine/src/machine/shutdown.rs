@@ -50,7 +50,8 @@ pub async fn run(control: &Path) -> anyhow::Result<()> {
     stop_tasks(&engine, &prepared).await
 }
 
-/// Why Docker stops; `None` if it does not, or has stopped already.
+/// Asks systemd why Docker is being stopped. Returns `None` if no stop is planned, or Docker has
+/// already stopped.
 async fn stop_of_running_engine() -> anyhow::Result<Option<PrepareShutdownRequest>> {
     let jobs =
         unit::systemctl(&["list-jobs", "--no-legend"]).await.context("cannot run systemctl")?;
@@ -61,7 +62,8 @@ async fn stop_of_running_engine() -> anyhow::Result<Option<PrepareShutdownReques
     Ok(Some(stop))
 }
 
-/// Why Docker stops, from systemd's jobs; `None` if it does not.
+/// Parses systemd's job list to find why Docker is being stopped. Returns `None` if no stop is
+/// planned.
 fn planned_stop(jobs: &str) -> Option<PrepareShutdownRequest> {
     let job = |unit: &str| {
         let mut words = jobs.split_whitespace().skip_while(|word| *word != unit);
@@ -75,7 +77,8 @@ fn planned_stop(jobs: &str) -> Option<PrepareShutdownRequest> {
     })
 }
 
-/// The daemon and the socket of its engine, if it answers and has one.
+/// Connects to the daemon, and returns the client and the path of the engine's socket. Returns
+/// `None` if the daemon does not answer, or has no engine.
 async fn connect(control: &Path) -> Option<(DaemonClient<Channel>, PathBuf)> {
     let endpoint = Endpoint::from_shared(format!("unix://{}", control.display())).ok()?;
     let mut daemon = DaemonClient::new(endpoint.connect().await.ok()?);
@@ -110,7 +113,8 @@ pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> 
     join_all(task_containers(engine).await?.iter().map(stop)).await.into_iter().collect()
 }
 
-/// The time for the container with these labels; `None` if it is left to the engine.
+/// Returns the stop grace period for the container with these labels, or `None` if stopping it is
+/// left to the engine.
 fn grace_period(labels: &Value, prepared: &PrepareShutdownResponse) -> Option<Duration> {
     let stored = || prepared.stop_labels.get(labels[TASK_LABEL].as_str()?).map(String::as_str);
     match labels[stop_time::LABEL].as_str().or_else(stored).and_then(StopTime::parse) {

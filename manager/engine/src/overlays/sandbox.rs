@@ -30,7 +30,8 @@ pub async fn open(engine: &Engine, probes: &OverlayProbes) -> Option<File> {
     mounted_for(&pid.to_string(), &name)
 }
 
-/// The engine mounts its namespaces below a folder that its API does not name.
+/// Opens the network namespace `name` by searching the mounts of `process`. The engine mounts its
+/// namespaces below a folder that its API does not reveal.
 fn mounted_for(process: &str, name: &str) -> Option<File> {
     let mounts = fs::read(format!("/proc/{process}/mountinfo")).ok()?;
     let (mounts, suffix) = (String::from_utf8_lossy(&mounts), format!("/netns/{name}"));

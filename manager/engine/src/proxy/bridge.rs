@@ -18,8 +18,8 @@ use skep_proto::skep::{SharedAddress, shared_address::Cause};
 use super::host_ipv6::{self, HostIpv6};
 
 const NAME: &str = "skep-proxy-bridge";
-/// These are reserved for benchmarks (RFC 2544, RFC 5180). Where visitors still come from the
-/// gateway, no list of private networks lets them in.
+/// The bridge's subnets, from the ranges reserved for benchmarks (RFC 2544, RFC 5180). If clients
+/// still appear to come from the gateway, an allowlist of private networks does not admit them.
 const IPV4_SUBNET: &str = "198.19.255.0/28";
 const IPV4_GATEWAY: &str = "198.19.255.1";
 const IPV6_SUBNET: &str = "2001:2:0:5ce9::/64";
@@ -58,7 +58,7 @@ pub async fn connect(engine: &Engine, container: &Value) -> Option<SharedAddress
     }
 }
 
-/// The engine refuses while a container is on the bridge.
+/// Removes the bridge network. The engine refuses while a container is attached to it.
 pub async fn remove(engine: &Engine) -> Result<(), ApiError> {
     let mut request = get(&format!("/networks/{NAME}"));
     *request.method_mut() = Method::DELETE;
@@ -74,7 +74,7 @@ fn gateway<'v>(networks: &'v Value, field: &str) -> Option<&'v str> {
     all.find_map(|network| network[field].as_str().filter(|addr| !addr.is_empty()))
 }
 
-/// Why the bridge cannot have IPv6.
+/// Returns why the bridge cannot have IPv6, or `None` if it can.
 async fn obstacle(engine: &Engine, host: HostIpv6) -> Option<(Cause, String)> {
     let version = engine.version().await.unwrap_or_default();
     let text = version.get("Version").and_then(Value::as_str).unwrap_or_default();

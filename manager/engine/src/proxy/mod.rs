@@ -289,7 +289,8 @@ fn proxy_mount(container: &Value) -> Option<&Value> {
     mounts.find(|mount| mount["Source"].as_str().map(Path::new) == Some(Path::new(PROXY_FOLDER)))
 }
 
-/// Where this process finds the folder that a running proxy has mounted.
+/// Returns the path, through `/proc`, at which this process sees the folder that a running proxy
+/// has mounted.
 fn mounted(container: &Value) -> PathBuf {
     let target = proxy_mount(container).and_then(|mount| mount["Destination"].as_str());
     format!("/proc/{}/root{}", container["State"]["Pid"], target.unwrap_or_default()).into()

@@ -12,12 +12,12 @@ pub struct Dockerd {
     pid: u32,
 }
 
-/// Where the engine writes its rules.
+/// The firewall backend to which the engine writes its rules.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Firewall {
     Iptables,
     Nftables,
-    /// With `iptables=false`.
+    /// The engine writes no rules, because it runs with `iptables=false`.
     None,
 }
 
@@ -59,7 +59,7 @@ impl Dockerd {
         self.read(has_no_log_limit) == Some(true)
     }
 
-    /// The address or interface that it advertises in a swarm, unless it is given another.
+    /// Returns the address or interface that the engine advertises in a swarm by default.
     pub fn default_advertise_addr(self) -> Option<String> {
         self.read(default_advertise_addr)?
     }
@@ -112,7 +112,7 @@ fn default_advertise_addr(arguments: &[&str], config: &Value) -> Option<String> 
     (!addr.is_empty()).then(|| addr.to_owned())
 }
 
-/// The value of `--name=value` or `--name value`.
+/// Returns the value of the flag `--name=value` or `--name value`.
 fn text_flag<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
     let joined = arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
     joined.or_else(|| arguments.iter().skip_while(|word| **word != name).nth(1).copied())

@@ -26,7 +26,7 @@ impl Forwarding {
         self.0.keys().map(String::as_str)
     }
 
-    /// The sysctl to set, if forwarding is off on the interface.
+    /// Returns the sysctl to set if IP forwarding is off on the interface.
     pub fn off_at(&self, interface: &str) -> Option<String> {
         let is_off = |name: &str| self.0.get(name) == Some(&false);
         // In the name of a sysctl, a slash stands for the dot of an interface such as `eth0.7`.

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, net::Ipv4Addr, process::Command};
 pub const HOST_CHAIN: &str = "DOCKER";
 /// The chain for ports in the mode `ingress`, in the tables `nat` and `filter`.
 pub const INGRESS_CHAIN: &str = "DOCKER-INGRESS";
-/// Only the legacy backend of iptables lists its tables here.
+/// The file that lists the loaded iptables tables. Only the legacy backend uses it.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ impl Rules {
         reachable(&self.nat, "PREROUTING", |_| true).iter().any(|rule| rule.target == chain)
     }
 
-    /// The addresses to which this chain sends visitors.
+    /// Returns the addresses to which this `nat` chain forwards incoming connections.
     pub fn destinations(&self, chain: &str) -> impl Iterator<Item = Ipv4Addr> {
         let rules = self.nat.iter().filter(move |rule| rule.chain == chain);
         rules.filter_map(|rule| rule.destination)
@@ -90,7 +90,7 @@ impl Rules {
     }
 }
 
-/// The selected rules of a chain, and of all chains to which they jump.
+/// Returns the rules that satisfy `select` in a chain, and in all chains to which those rules jump.
 fn reachable<'r>(
     table: &'r [Rule],
     first_chain: &'r str,
@@ -141,7 +141,7 @@ impl Rule {
             && self.condition("--ctstate").or_else(|| self.condition("--state")).is_none_or(is_new)
     }
 
-    /// The value of an option, unless it is negated.
+    /// Returns the value of a match option, unless it is negated.
     fn condition(&self, option: &str) -> Option<&str> {
         let at = self.conditions.iter().position(|word| word == option)?;
         let is_negated = self.conditions[..at].last().is_some_and(|word| word == "!");

@@ -16,7 +16,8 @@ const LAST_FILE: &str = "etc/sysctl.conf";
 const ALL_INTERFACES: &str = "net.ipv4.conf.all.forwarding";
 const EACH_INTERFACE: &str = "net.ipv4.conf.*.forwarding";
 
-/// The last file that sets this sysctl, if it sets it to 0. Blocks.
+/// Returns the last configuration file that sets this sysctl, if that file sets it to 0. This does
+/// blocking I/O.
 pub fn turning_off(sysctl: &str) -> Option<String> {
     Some(find(Path::new("/"), sysctl)?.display().to_string())
 }

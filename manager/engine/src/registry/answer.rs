@@ -56,7 +56,7 @@ async fn route(
     })
 }
 
-/// The server leaves the body out for HEAD.
+/// Answers a GET or HEAD request for a manifest. For HEAD, the HTTP server omits the body.
 async fn answer_manifest(
     managers: Arc<dyn Managers>,
     request: PullBlobRequest,
@@ -109,7 +109,7 @@ fn target(path: &str, token: String) -> Option<PullBlobRequest> {
     })
 }
 
-/// The password of the request; the user's name does not count.
+/// Returns the password from the request's basic authentication. The user name is ignored.
 fn token(headers: &HeaderMap) -> Option<String> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let login = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;

@@ -22,21 +22,21 @@ use skep_proto::skep::{
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Request, Status};
 
-/// How long a manager may take to begin with a blob, and to send the next piece. It reads what
-/// comes before an offset too.
+/// The timeout for a manager to start sending a blob, and to send each further piece. The manager
+/// also has to read the content before a requested offset.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A manager may be restarting, or fetching the blob itself. A failed pull would fail an update.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How often one blob may break off.
+/// The maximum number of times that the download of one blob is resumed.
 const RESUMES_MAX: usize = 10;
 
 pub type Pieces = BoxStream<'static, Result<BlobPiece, Status>>;
 
 #[async_trait::async_trait]
 pub trait Managers: Send + Sync {
-    /// The addresses, in the order in which to try them.
+    /// Returns the managers' addresses, in the order in which to try them.
     fn addresses(&self) -> Vec<String>;
     async fn pull(&self, addr: &str, request: PullBlobRequest) -> Result<Pieces, Status>;
 }
@@ -90,7 +90,7 @@ impl Managers for Connections {
 pub struct Download {
     pub blob: Blob,
     managers: Arc<dyn Managers>,
-    /// Its offset follows the content.
+    /// The request for the rest of the blob. Its offset advances as content arrives.
     request: PullBlobRequest,
     pieces: Pieces,
     resumes: usize,
@@ -106,7 +106,7 @@ impl Download {
         Ok(Download { blob, managers, request, pieces, resumes: 0 })
     }
 
-    /// The content from the offset of the request up to `end`.
+    /// Streams the content from the request's offset up to `end`.
     pub fn until(self, end: u64) -> impl Stream<Item = Result<Bytes, Status>> {
         stream::try_unfold(self, move |mut download| async move {
             let left = end.saturating_sub(download.request.offset);

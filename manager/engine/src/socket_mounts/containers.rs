@@ -51,7 +51,7 @@ impl Container {
         self.mounts.iter().flatten().filter(|mount| mount.r#type == "bind")
     }
 
-    /// The ID of its first process; `None` if it is no longer running.
+    /// Returns the PID of the container's first process, or `None` if it is no longer running.
     pub async fn pid(&self, engine: &Engine) -> Option<u32> {
         let pid = self.inspect(engine).await.ok()?["State"]["Pid"].as_u64()?;
         pid.try_into().ok().filter(|pid| *pid != 0)

@@ -69,7 +69,7 @@ impl Replacement {
         }
     }
 
-    /// The subcommand. Call it before any thread is started.
+    /// Runs the helper subcommand. Call this before any thread is started.
     pub fn main(&self) -> ExitCode {
         let Err(obstacle) = self.replace() else { return ExitCode::SUCCESS };
         errln!("{obstacle}");

@@ -88,7 +88,8 @@ impl Reconciliation<'_> {
         (true, None)
     }
 
-    /// The socket that the container sees; `None` if it was deleted.
+    /// Returns which socket the container currently sees at the mount, or `None` if that socket was
+    /// deleted.
     fn present(&self, mount: &Mount) -> Result<Option<Side>, Obstacle> {
         let file = Process::of(&self.container.id, self.pid)?.resolve(&mount.destination)?;
         let file = file.metadata().map_err(cannot("find its socket"))?;

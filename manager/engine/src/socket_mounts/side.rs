@@ -23,8 +23,8 @@ pub enum SwarmApi {
 }
 
 impl SwarmApi {
-    /// The socket for a mount that was created from `source`, and has `present` now; `None` is a
-    /// deleted socket.
+    /// Returns which socket a mount should have, given the `source` that it was created from and
+    /// the socket that is `present` now. `None` stands for a deleted socket.
     pub fn side(self, source: Side, present: Option<Side>) -> Side {
         match self {
             // A running container never gains rights, so the discovery socket is never replaced.

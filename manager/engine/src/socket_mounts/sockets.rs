@@ -44,7 +44,7 @@ impl Sockets {
         contains(&self.engine) && !self.skep.iter().any(contains)
     }
 
-    /// The first socket of a side.
+    /// Returns the path of a side's first socket.
     pub(super) fn path(&self, side: Side) -> &Path {
         match side {
             Side::Engine => &self.engine,

@@ -17,7 +17,7 @@ const FOLDERS_MAX: usize = 100;
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mount {
-    /// Empty unless it is a volume.
+    /// The volume's name. Empty for other kinds of mount.
     pub name: String,
     destination: String,
     pub source: PathBuf,
@@ -30,14 +30,14 @@ pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Like [`with_files`], for a response of `/containers/json`.
+/// Applies [`with_files`] to a response of `/containers/json`.
 pub async fn in_list(list: &Value, engine_folder: &Path) -> Vec<AnonymousVolume> {
     let listed = list.as_array().into_iter().flatten();
     let containers = Vec::from_iter(listed.filter_map(|one| Container::deserialize(one).ok()));
     with_files(&containers, engine_folder).await
 }
 
-/// The anonymous volumes of the tasks among these containers, apart from those without files.
+/// Returns the anonymous volumes that contain files and belong to tasks among these containers.
 pub(super) async fn with_files(
     containers: &[Container],
     engine_folder: &Path,
@@ -62,7 +62,8 @@ pub(super) async fn with_files(
     read.await.unwrap_or_default()
 }
 
-/// Empty folders do not count, because many images have some in a volume that is never used.
+/// Returns whether a volume contains files. Empty folders do not count, because many images put
+/// some in a volume that is never used.
 fn has_files(volume: &Path) -> bool {
     let (mut unread, mut folders) = (vec![volume.to_owned()], 0);
     while let Some(folder) = unread.pop() {

@@ -321,7 +321,7 @@ impl Volumes {
         }
     }
 
-    /// The folder of a volume, or a host path.
+    /// Returns the folder on the host for the name of a volume or a host path.
     pub(super) async fn folder(&self, name: &str) -> Result<PathBuf, Status> {
         if let Some(path) = data_names::path(name) {
             return self.whole_host_path(path).await;
@@ -334,7 +334,8 @@ impl Volumes {
     }
 }
 
-/// Only the steps of backups and restores take other names than those of volumes.
+/// Returns whether `name` is valid for the action. Only the steps of backups and restores accept
+/// names other than volume names.
 fn accepts(action: Action, name: &str) -> bool {
     use Action::*;
     match action {
@@ -346,13 +347,14 @@ fn accepts(action: Action, name: &str) -> bool {
     }
 }
 
-/// The size of a folder or a file.
+/// Returns the size of a file, or of a folder's contents.
 pub(super) fn size_of(path: &Path) -> io::Result<Size> {
     let found = path.metadata()?;
     if found.is_file() { Ok(Size { bytes: found.len(), files: 1 }) } else { measure(path) }
 }
 
-/// The commands of older managers have neither option.
+/// Returns the archive layout that the command asks for. Commands from older managers set neither
+/// option.
 fn layout(command: &VolumeCommand) -> Layout {
     if !command.from_folder.is_empty() {
         Layout::FromFolder(command.from_folder.clone())

@@ -40,7 +40,8 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// The folder with the data.
+    /// Returns the folder with the volume's data. Fails if the volume has a driver or options, or
+    /// the folder is not accessible.
     pub fn folder(&self) -> Result<&Path, Status> {
         let why =
             if self.driver != "local" || self.options.as_ref().is_some_and(|all| !all.is_empty()) {
@@ -176,7 +177,7 @@ impl Docker {
         self.delete(&path).await
     }
 
-    /// The names of the networks that are not the swarm's.
+    /// Returns the names of the engine's local networks, which do not belong to the swarm.
     pub async fn local_networks(&self) -> Result<Vec<String>, Status> {
         let all: Vec<Value> = self.read(get("/networks")).await?;
         let local = all.iter().filter(|network| network["Scope"] == "local");

@@ -105,7 +105,8 @@ fn create(path: &Path) -> io::Result<()> {
     create_without_links(path)
 }
 
-/// Like [`create`], but also refuses a folder that exists behind a link.
+/// Creates a folder like [`create`], but also refuses an existing folder that is reached through a
+/// symbolic link.
 pub fn create_without_links(path: &Path) -> io::Result<()> {
     let mode = Mode::from_raw_mode(0o755);
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -15,7 +15,8 @@ use super::{
 use crate::{local_engine::unit, pace::Pace};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Only sizes, and changes that somebody makes in the folders, have to wait this long.
+/// The interval between scans on an idle node. Only sizes, and changes made directly in the
+/// folders, take this long to be noticed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A volume is measured again after this time, and after this multiple of the time that it took.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ const MEASURE_PAUSE_FACTOR: u32 = 500;
 
 /// The volumes of the engine, by their kind.
 pub(super) struct Inventory {
-    /// Those that are reported.
+    /// The volumes that are reported to the managers.
     volumes: Vec<Volume>,
     temporary: Vec<Volume>,
     kept: Vec<Kept>,
@@ -143,7 +144,7 @@ impl Volumes {
         next
     }
 
-    /// The size goes out with the next report.
+    /// Updates a volume's size without triggering a report. The size is sent with the next one.
     pub(super) fn set_size(&self, name: &str, size_bytes: Option<u64>) {
         self.report.send_if_modified(|report| {
             let all = report.volumes.iter_mut().flat_map(|report| &mut report.volumes);

@@ -53,7 +53,7 @@ impl Volumes {
     }
 }
 
-/// The mark of the data in this folder. A damaged mark identifies nothing, like a missing one.
+/// Reads the mark of the data in this folder. A damaged mark is treated like a missing one.
 pub fn read(folder: &Path) -> io::Result<Option<DataMark>> {
     let mut text = Vec::new();
     match File::open(path(folder)) {

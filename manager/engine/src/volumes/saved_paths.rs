@@ -41,7 +41,7 @@ pub struct Staged {
 }
 
 impl Volumes {
-    /// The host path with this name, without links.
+    /// Resolves the symbolic links in a host path. Fails if the path does not exist.
     pub(super) async fn host_path(&self, path: &Path) -> Result<PathBuf, Status> {
         let given = path.to_owned();
         let resolve = move || match given.canonicalize() {
@@ -53,7 +53,8 @@ impl Volumes {
         })
     }
 
-    /// Like [`Self::host_path`], for a backup. Files of two times must not become the newest one.
+    /// Resolves a path like [`Self::host_path`], but refuses one whose restore stopped halfway. A
+    /// mix of old and restored files must not become the newest backup.
     pub(super) async fn whole_host_path(&self, path: &Path) -> Result<PathBuf, Status> {
         let found = self.host_path(path).await?;
         let (checked, incomplete) = (found.clone(), self.incomplete_paths());
@@ -68,7 +69,7 @@ impl Volumes {
         IncompletePaths::new(&self.temporary_folder)
     }
 
-    /// The host path with this name, if it is a single file.
+    /// Returns the resolved host path for `name`, if it is a single file.
     pub(super) async fn single_file(&self, name: &str) -> Result<Option<PathBuf>, Status> {
         let Some(path) = data_names::path(name) else { return Ok(None) };
         let path = self.host_path(path).await?;

@@ -48,7 +48,7 @@ fn serve(root: &Path, containers: Router) -> Engine {
     engine
 }
 
-/// The names of all volumes, in order.
+/// Returns the names of all volumes, sorted.
 pub fn names(root: &Path) -> Vec<String> {
     let entries = root.join("volumes").read_dir().unwrap();
     let mut names =

@@ -77,7 +77,7 @@ pub struct Transfers {
     /// By the name of the volume. A new transfer replaces the one before, so a former leader cannot
     /// commit that one.
     current: HashMap<String, Arc<Transfer>>,
-    /// Also those that only a running command still has.
+    /// All transfers, including those that only a running command still holds.
     all: Vec<Weak<Transfer>>,
     /// By the ID of the transfer, which all volumes of an operation share.
     used_at: HashMap<u64, Instant>,
@@ -127,7 +127,7 @@ impl Transfers {
         }
     }
 
-    /// The size of the spare copy of a volume; 0 without one.
+    /// Returns the size of a volume's spare copy, or 0 if it has none.
     pub fn spare_bytes(&self, name: &str) -> u64 {
         let Some((transfer, _)) = self.spare.get(name) else { return 0 };
         transfer.reusable.lock().as_ref().map_or(0, |copy| copy.size_bytes)
@@ -137,7 +137,8 @@ impl Transfers {
         self.spare.values().any(|(transfer, _)| transfer.temporary_name == temporary_name)
     }
 
-    /// Also replaces a transfer with this ID, whose earlier attempt may still be writing.
+    /// Begins a new transfer for the volume. This replaces even a transfer with the same ID,
+    /// because its earlier attempt may still be writing.
     pub fn begin_again(&mut self, name: &str, id: u64) -> Arc<Transfer> {
         self.current.remove(name);
         self.get_or_begin(name, id)
@@ -148,7 +149,7 @@ impl Transfers {
         self.current.get(name).filter(|transfer| transfer.id == id).cloned().ok_or_else(lost)
     }
 
-    /// The transfer then ends with the caller.
+    /// Removes and returns the transfer, which then ends when the caller drops it.
     pub fn take(&mut self, name: &str, id: u64) -> Result<Arc<Transfer>, Status> {
         self.get(name, id).inspect(|_| drop(self.current.remove(name)))
     }

@@ -60,7 +60,8 @@ impl Addresses {
         }
     }
 
-    /// The managers for an engine that has stored these.
+    /// Returns the manager addresses to give to an engine that has `stored` now. A stored address
+    /// of the local manager is kept.
     pub fn managers_after(&self, stored: &[Remote]) -> Vec<Remote> {
         let local = stored.iter().find(|remote| self.is_local(&remote.node_id, &remote.addr));
         let choose = |manager: &Remote| {
@@ -97,7 +98,7 @@ mod tests {
         Remote { node_id: node_id.into(), addr: addr.into() }
     }
 
-    /// The manager m1, which has moved from 192.0.2.1 to 192.0.2.9.
+    /// Returns the addresses of the manager m1, which has moved from 192.0.2.1 to 192.0.2.9.
     fn moved() -> Addresses {
         let own = AddressState {
             current: Some([192, 0, 2, 9].into()),

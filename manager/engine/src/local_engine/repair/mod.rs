@@ -136,7 +136,7 @@ impl Repair {
     }
 }
 
-/// The engine's certificate, if the engine is a worker in the swarm of this node.
+/// Returns the engine's certificate and identity, if the engine is a worker in this node's swarm.
 async fn own_certificate(
     node: &Node,
     engine: &EngineInfo,

@@ -63,7 +63,7 @@ mod tests {
 
     use super::*;
 
-    /// The extension with the policy "domain validated".
+    /// Builds a certificate policies extension with the policy "domain validated".
     fn public_policy() -> CustomExtension {
         let content = vec![0x30, 10, 0x30, 8, 6, 6, 0x67, 0x81, 0x0c, 1, 2, 1];
         CustomExtension::from_oid_content(&[2, 5, 29, 32], content)

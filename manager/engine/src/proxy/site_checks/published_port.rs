@@ -42,7 +42,7 @@ impl PublishedPort {
         *self = PublishedPort { worked_at: self.worked_at, ..Default::default() };
     }
 
-    /// The address that has stopped answering.
+    /// Returns the address that has stopped answering, once the failure is confirmed.
     pub fn silent_address(&self) -> Option<SocketAddr> {
         self.worked_at.filter(|_| self.is_confirmed)
     }

@@ -79,8 +79,8 @@ pub fn failure(connected: Option<Stream>, port: u16, check: &SiteCheck) -> Optio
     certificate::fault(chain, &server_name, SystemTime::now()).map(|fault| failed(fault, status))
 }
 
-/// The proxy answers 401 or 403 without asking the service. If no task accepts a connection, the
-/// visitors that it lets in get 502.
+/// Returns whether none of the tasks accepts a connection. The proxy answers 401 or 403 without
+/// contacting the service, which would hide that authorized clients get 502.
 fn are_unreachable(task_addresses: &[String]) -> bool {
     let accepts = |text: &String| {
         let addr = text.parse::<SocketAddr>();

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 /// Traefik needs a moment to read a new route.
 const FIRST_DELAY: Duration = Duration::from_secs(4);
-/// For a name that works. With the confirmation and the delay of notifications, a site that
-/// hangs is reported within 100 s.
+/// The interval between checks of a working site. Together with the confirmation and the
+/// notification delay, a site that hangs is reported within 100 s.
 const INTERVAL: Duration = Duration::from_secs(50);
 /// After a failure that is not reported yet …
 const RETRY_DELAY: Duration = Duration::from_secs(4);
@@ -22,8 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(4);
 const FAILING_INTERVAL: Duration = Duration::from_secs(10);
 /// The confirmation delay while the proxy may be ordering a certificate itself.
 const ORDER_DELAY: Duration = Duration::from_secs(5 * 60);
-/// For this long, an expired certificate is requested as often as a site that fails. The date may
-/// be wrong, and the failure must end soon after its correction.
+/// How long a site with an expired certificate is checked as often as a failing site. The machine's
+/// clock may be wrong, and the failure must clear soon after it is corrected.
 const WRONG_DATE_PERIOD: Duration = Duration::from_secs(2 * 60);
 /// The time between two requests for names that work. It bounds the cost of an idle swarm.
 const ROUTINE_GAP: Duration = Duration::from_secs(3);
@@ -98,13 +98,14 @@ impl Schedule {
         }
     }
 
-    /// When [`Schedule::start`] has the next request.
+    /// Returns when [`Schedule::start`] will have the next request.
     pub fn next_start(&self) -> Option<Instant> {
         let earliest = self.sites.values().filter_map(|site| self.ready_at(site)).min()?;
         Some(self.last_start.map_or(earliest, |last| earliest.max(last + GAP)))
     }
 
-    /// The request to make now: of those that may start, the one that has been due for longest.
+    /// Starts and returns the check to make now: among those that may start, the one that has been
+    /// due the longest.
     pub fn start(&mut self, now: Instant) -> Option<SiteCheck> {
         if self.last_start.is_some_and(|last| now < last + GAP) {
             return None;
@@ -161,7 +162,7 @@ impl Schedule {
         };
     }
 
-    /// The revisions of the services whose present tasks have answered for all names.
+    /// Returns the revisions of the services whose current tasks have answered for all their names.
     pub fn answering(&self) -> AnsweringSites {
         let revision = |site: &Site| site.check.revision;
         let mut revisions: BTreeSet<u64> = self.sites.values().map(revision).collect();
@@ -171,7 +172,7 @@ impl Schedule {
         AnsweringSites { revisions: revisions.into_iter().collect() }
     }
 
-    /// The confirmed failures.
+    /// Returns the confirmed failures, up to the limit of a report.
     pub fn failures(&self) -> Vec<SiteFailure> {
         self.sites.values().filter_map(|site| site.reported.clone()).take(REPORTED_MAX).collect()
     }

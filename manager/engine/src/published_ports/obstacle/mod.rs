@@ -84,7 +84,8 @@ impl Machine {
         if has_own { INGRESS_CHAIN } else { HOST_CHAIN }
     }
 
-    /// The sysctl that stops requests at the uplink, or the answers at each of these bridges.
+    /// Returns the forwarding sysctl that blocks requests at the uplink, or else blocks the replies
+    /// at every one of these bridges.
     fn off_on_path(&self, bridges: &[&str]) -> Option<String> {
         let at_bridges: Option<Vec<String>> =
             bridges.iter().map(|bridge| self.forwarding.off_at(bridge)).collect();
@@ -98,7 +99,7 @@ impl Machine {
         !bridges.is_empty() && self.engine_rules().is_some_and(|rules| rules.drops(&connection))
     }
 
-    /// The bridges to which a chain of the table `nat` sends visitors.
+    /// Returns the bridges to which a chain of the `nat` table forwards incoming connections.
     fn bridges_of(&self, chain: &str) -> Vec<&str> {
         let addresses = self.engine_rules().into_iter().flat_map(|rules| rules.destinations(chain));
         let interfaces = addresses.filter_map(|address| self.routes.interface_to(address));

@@ -25,8 +25,9 @@ const SCRIPT: &str = r#"run "$1" && echo "$2""#;
 const BUFFER_BYTES: usize = 1 << 20;
 
 impl Volumes {
-    /// The caller has checked that the container is the task's. The transfer can be saved only
-    /// after a success.
+    /// Runs the dump command in a task's container, and stores its output in the transfer. The
+    /// caller must have checked that the container belongs to the task. The transfer can be saved
+    /// only if the dump succeeds.
     pub(in crate::volumes) async fn dump(
         &self,
         command: &VolumeCommand,

@@ -67,7 +67,8 @@ impl std::fmt::Display for Exit {
     }
 }
 
-/// The words that run a user's shell command where `script` says `run "$1"`.
+/// Builds the arguments of a shell that runs `script`, in which `run "$1"` runs the user's
+/// `command`.
 pub fn shell(script: &str, command: &str) -> Vec<String> {
     let has_pipe = command.replace("||", "").contains('|');
     let script = format!("{}\n{script}", if has_pipe { RUN_WITH_PIPES } else { RUN });
@@ -93,13 +94,13 @@ pub async fn run(
     Ok(Exit { code: exit_code(docker, id).await?, output: one_line(&stderr) })
 }
 
-/// The end of a program's output, without control characters.
+/// Returns the end of a program's output as one line, with control characters replaced by spaces.
 pub fn one_line(output: &[u8]) -> String {
     let end = &output[output.len().saturating_sub(STDERR_BYTES_MAX)..];
     String::from_utf8_lossy(end).replace(char::is_control, " ").trim().to_owned()
 }
 
-/// Like [`one_line`], for output that was written to a file.
+/// Applies [`one_line`] to output that was written to a file.
 pub fn end_of_file(path: &Path) -> io::Result<String> {
     let (mut file, mut end) = (File::open(path)?, Vec::new());
     let start = file.metadata()?.len().saturating_sub(STDERR_BYTES_MAX as u64);

@@ -127,7 +127,8 @@ fn completed(progress: &Progress) -> ResticProgress {
     ResticProgress { done_bytes: last.done_bytes.max(last.total_bytes), ..last }
 }
 
-/// For the versions of restic that report no progress.
+/// Reports progress by measuring the folder repeatedly, for versions of restic that report none.
+/// Never returns.
 async fn keep_measuring<T>(folder: &Path, progress: &Progress) -> T {
     let mut pause = MEASURE_INTERVAL;
     loop {

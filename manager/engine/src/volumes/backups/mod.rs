@@ -140,7 +140,7 @@ async fn check_room(folder: &Path) -> Done {
     .await
 }
 
-/// The folder of a repository that is on this machine.
+/// Returns the repository's folder, if the URL is a path on this machine.
 fn local_folder(url: &str) -> Option<PathBuf> {
     let repository = PathBuf::from(url.strip_prefix("local:").unwrap_or(url));
     if !repository.is_absolute() {
@@ -160,7 +160,8 @@ fn refused(error: ResticError) -> Status {
     }
 }
 
-/// The error of a download. The leader has just seen the snapshot, so a missing one is damage.
+/// Converts the error of a download to a status. The leader has just seen the snapshot, so a
+/// missing one means that the repository is damaged.
 fn unreadable(error: ResticError) -> Status {
     match error {
         ResticError::NoSnapshot => Status::data_loss(error.to_string()),

@@ -49,7 +49,7 @@ struct Part {
     size_bytes: u64,
 }
 
-/// What is left of a round when the source was read.
+/// The part of a copy round that remains after the source has been read.
 type Receiving = BoxFuture<'static, Done>;
 
 impl Volumes {
@@ -127,7 +127,7 @@ impl Volumes {
         Ok(part(transfer, copy))
     }
 
-    /// The IDs of the containers that can write to the data now.
+    /// Returns the IDs of the containers that can currently write to the data.
     async fn writers(&self, parts: &[Part]) -> Done<BTreeSet<String>> {
         let mut ids = BTreeSet::new();
         for part in parts {

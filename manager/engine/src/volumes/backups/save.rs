@@ -55,7 +55,7 @@ impl Volumes {
         command: &VolumeCommand,
         progress: &Progress,
     ) -> Done<ResticProgress> {
-        // It does not expire while this command has it.
+        // The transfer does not expire while this command holds it.
         let transfer = self.transfers.lock().get(&command.name, command.transfer_id)?;
         let path = match &*transfer.incoming.lock().await {
             Incoming::Open(target) => target.path().to_owned(),

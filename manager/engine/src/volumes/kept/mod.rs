@@ -50,7 +50,7 @@ impl Kept {
         self.description.as_ref().is_some_and(|description| description.volume == volume)
     }
 
-    /// The description, unless the volume is due to be deleted.
+    /// Returns the description of the kept data, unless it has expired and is due to be deleted.
     fn current(&self, now_millis: i64) -> Option<&Description> {
         self.description.as_ref().filter(|description| !description.has_expired(now_millis))
     }
@@ -133,7 +133,7 @@ impl KeptVolumes {
         Ok(all)
     }
 
-    /// The data that has not expired, of one volume or of all, the newest first.
+    /// Lists the kept data that has not expired, newest first, for one volume or for all.
     pub fn messages(&self, all: &[Kept], volume: Option<&str>) -> Vec<KeptData> {
         let (state, now) = (self.state.lock(), now_millis());
         let chosen = all.iter().rev().filter(|kept| volume.is_none_or(|name| kept.is_of(name)));

@@ -13,12 +13,13 @@ use tokio::time::{Instant, sleep};
 
 use super::freezer::Freezer;
 
-/// What the engine uses if the health check does not say.
+/// The engine's defaults for a health check that sets no interval or number of retries.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 const DEFAULT_RETRIES: u64 = 3;
 /// The time between the choice and the freeze, and between the limit and the thaw.
 const MARGIN: Duration = Duration::from_millis(500);
-/// How long the choice waits for a check that is due, beyond the limit of the pause.
+/// How long the choice of a pause method waits for a health check that is due, in addition to the
+/// pause limit.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -141,7 +141,8 @@ impl Paused {
     }
 }
 
-/// The file appears under its name when it is complete and locked.
+/// Writes a list file, and returns its path and the locked file. The file gets its final name only
+/// once it is complete and locked.
 fn write_list(text: &str) -> io::Result<(PathBuf, File)> {
     fs::create_dir_all(LISTS_FOLDER)?;
     let name = generate_name(LIST_PREFIX);

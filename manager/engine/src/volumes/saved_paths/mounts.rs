@@ -14,12 +14,13 @@ use std::{
 
 use super::{IncompletePaths, copy_metadata};
 
-/// The mount points below a path, without those that lie in another of them.
+/// Returns the mount points below a path, except those nested in another of them.
 pub fn below(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(outermost_below(all()?, path))
 }
 
-/// Also finds a bind mount from the same file system, which has the device of its parent.
+/// Returns whether the path is a mount point. This also detects a bind mount from the same file
+/// system, which has the same device as its parent.
 pub fn is_mounted(path: &Path) -> bool {
     all().is_ok_and(|all| all.contains(path))
 }
@@ -44,7 +45,8 @@ fn outermost_below(all: BTreeSet<PathBuf>, path: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The kernel writes white space and backslashes as a backslash and three octal digits.
+/// Decodes a path from the kernel's mount table, which escapes white space and backslashes as a
+/// backslash and three octal digits.
 fn unescaped(field: &[u8]) -> PathBuf {
     let mut parts = field.split(|byte| *byte == b'\\');
     let mut bytes = parts.next().unwrap_or_default().to_vec();

@@ -14,7 +14,7 @@ use skep_proto::{
 
 use crate::volumes::backups::exec::shell;
 
-/// Where the container has the folder with the dump.
+/// The path at which the dump's folder is mounted in the container.
 pub const DUMP_FOLDER: &str = "/.skep-dump";
 
 /// Ends a list of commands after a closed pipe. The exit code 126 says that the command has not
@@ -55,7 +55,7 @@ impl Check {
         Some(Check { name: "the command", words: shell(&script, command) })
     }
 
-    /// It never succeeds, so that a drill waits until the container exits.
+    /// Returns a check that never succeeds, so that a drill waits until the container exits.
     pub fn of_exit() -> Check {
         Check { name: "the wait", words: shell(r#"run "$1""#, "exit 1") }
     }
@@ -71,8 +71,8 @@ done; exit 1"#;
         Check { name: "the wait for a port", words: shell(r#"run "$1""#, script) }
     }
 
-    /// The health check of the service, or else of its image. The drill runs it itself, because the
-    /// engine would wait for its interval.
+    /// Returns the health check of the service, or else that of its image. The drill runs the check
+    /// itself, because the engine would wait for the check's interval.
     pub fn of_health(spec: &ContainerSpec, image: &Value) -> Option<Check> {
         let words = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).ok();
         let of_spec =
@@ -89,7 +89,7 @@ done; exit 1"#;
     }
 }
 
-/// The same container with new volumes in place of the restored data.
+/// Returns a copy of the command whose container gets new volumes in place of the restored data.
 pub fn without_data(command: &DrillCommand, restored: &Restored) -> DrillCommand {
     let mut command = command.clone();
     for mount in &mut command.container.get_or_insert_default().mounts {
@@ -100,7 +100,7 @@ pub fn without_data(command: &DrillCommand, restored: &Restored) -> DrillCommand
     command
 }
 
-/// The same container with a program that only waits.
+/// Returns a copy of the command whose container only waits, and does not run its program.
 pub fn without_program(command: &DrillCommand) -> DrillCommand {
     let mut command = command.clone();
     let container = command.container.get_or_insert_default();

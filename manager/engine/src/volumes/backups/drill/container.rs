@@ -31,7 +31,7 @@ use crate::volumes::{
     streams::blocking,
 };
 
-/// Its value is the name of the drill's temporary volume.
+/// The label of a drill's container. Its value is the name of the drill's temporary volume.
 const LABEL: &str = "skep.drill";
 const NAME_PREFIX: &str = "skep-drill-";
 /// Secrets stay in memory, as those of tasks do.
@@ -41,7 +41,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// A database that is killed after this time recovers from its log when it starts.
 const STOP_SECONDS: u32 = 60;
 
-/// What has become of a command.
+/// The outcome of running a command in the drill's container.
 pub enum Ran {
     Command(Exit),
     /// The text has the exit code and the last output of the container.
@@ -111,7 +111,7 @@ impl Container {
         self.docker.0.call(stop, CALL_TIMEOUT).await.map(drop).map_err(failed)
     }
 
-    /// The folder of the anonymous volume that is mounted at this path.
+    /// Returns the host folder of the anonymous volume that is mounted at `path`.
     pub async fn folder_at(&self, path: &str) -> Done<PathBuf> {
         let state: Value =
             self.docker.read(get(&format!("/containers/{}/json", self.name))).await?;

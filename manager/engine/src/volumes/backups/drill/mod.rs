@@ -55,7 +55,7 @@ enum Outcome {
     Failed(String),
 }
 
-/// What shows that the service works.
+/// The checks that show whether the service works.
 struct Checks {
     health: Option<Check>,
     /// The user's command.

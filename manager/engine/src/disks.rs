@@ -14,9 +14,9 @@ use skep_host::spawn_blocking;
 use skep_proto::skep::DiskSpace;
 use tokio::net::UnixStream;
 
-/// Engines before version 27 do not say which containerd they use.
+/// The default socket of containerd. Engines before version 27 do not report which one they use.
 const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
-/// Below the root folder of containerd, which keeps it open.
+/// The path of containerd's database, relative to its root folder. containerd keeps this file open.
 const CONTAINERD_DATABASE: &str = "io.containerd.metadata.v1.bolt/meta.db";
 
 #[derive(Clone)]
@@ -51,7 +51,8 @@ async fn containerd_root(info: &Value) -> Option<PathBuf> {
     database.ancestors().nth(2).map(Path::to_owned)
 }
 
-/// `None` if the daemon does not see the folder, as in a container.
+/// Returns the size and free space of a folder's disk. Returns `None` if the daemon cannot see the
+/// folder, as in a container.
 pub async fn space(folder: &Path) -> Option<DiskSpace> {
     let path = folder.to_owned();
     let stat = spawn_blocking(move || rustix::fs::statvfs(path)).await.ok()?.ok()?;

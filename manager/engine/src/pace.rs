@@ -28,7 +28,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// A node that has just become active.
+    /// Creates the pace of a node that has just become active.
     pub fn new() -> Pace {
         Pace { active_until: Arc::new(watch::Sender::new(Instant::now() + ACTIVE_FOR)) }
     }

@@ -15,12 +15,12 @@ use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use skep_proto::codec::call_encoded;
 use tonic::{Status, client::Grpc, transport::Channel};
 
-/// Engines use this folder, whatever their exec root is.
+/// The folder of plugin sockets. Engines use it regardless of their exec root.
 const SOCKETS: &str = "/run/docker/plugins";
 
 const JSON_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 
-/// Enough for the largest secret in base64.
+/// The maximum size of a plugin's response. It is enough for the largest secret in base64.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The engine has the list in memory.

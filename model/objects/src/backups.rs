@@ -90,7 +90,8 @@ impl Selection {
 }
 
 impl BackupPolicy {
-    /// `None` without the label, with `off`, or if a label is invalid.
+    /// Returns a service's backup policy. Returns `None` if the label is absent or `off`, or if any
+    /// label is invalid.
     pub fn of(service: &Service) -> Option<BackupPolicy> {
         BackupPolicy::of_spec(service.spec.as_ref()?)
     }
@@ -209,7 +210,8 @@ impl ServiceSettings<'_> {
         self.volume_backup_command.get().or_else(|| Some(self.database()?.dump_command()))
     }
 
-    /// `None` if the labels ask for no backups. The schedule is not parsed here.
+    /// Parses the backup policy, except for its schedule. Returns `None` if the labels ask for no
+    /// backups.
     pub(crate) fn backup_policy(&self) -> Result<Option<BackupPolicy>, InvalidLabel> {
         self.policy_in(self.backup_mode())
     }

@@ -125,7 +125,8 @@ pub(crate) fn has_room(tx: &Tx, writes: &[Write]) -> bool {
             <= PROPOSAL_BYTES_MAX
 }
 
-/// About how many bytes a write adds to a log entry, which has whole objects, also removed ones.
+/// Estimates how many bytes a write adds to a log entry. An entry contains whole objects, including
+/// removed ones.
 fn size(write: &Write) -> usize {
     use prost::Message as _;
     let of_payload = |payload: &Payload| payload.secret_spec().map_or(0, |spec| spec.encoded_len());

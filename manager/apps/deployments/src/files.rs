@@ -32,7 +32,8 @@ use tracing::{debug, info, warn};
 
 use crate::{Deployer, stop::may_run};
 
-/// A node that hangs holds the lock of the stack for this long.
+/// The timeout for merging a release's files into a volume. A node that hangs holds the stack's
+/// lock for this long.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a deployment waits for a volume, which may be locked by a backup or be on a rebooting
 /// node.
@@ -210,7 +211,7 @@ impl Deployer {
     }
 }
 
-/// Each cause that passes by itself is `Interrupted`.
+/// Merges a release's files into a volume. Every transient failure is returned as `Interrupted`.
 async fn merge(
     volumes: &Volumes,
     step: &Step,

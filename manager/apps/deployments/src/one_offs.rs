@@ -42,8 +42,8 @@ use tracing::{debug, info};
 use crate::Deployer;
 
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// A lease ends when this many checks have found it not renewed, which is after 30 to 35 s.
-/// Counting checks leaves out the time in which the leader has stalled.
+/// The number of checks without a renewal after which a lease expires, which takes 30 to 35 s.
+/// Counting checks, not time, ignores periods in which the leader stalled.
 const MISSED_CHECKS_MAX: u32 = 7;
 /// The longest wait for a change of the task, and so the interval at which a lease is renewed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);

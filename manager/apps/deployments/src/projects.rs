@@ -15,7 +15,7 @@ use skep_proto::{
 use skep_records::{ReadError, RecordError, projects, volume_files};
 use skep_store::{Tables, Tx};
 
-/// Each manager has the variables of all stacks in its memory.
+/// The maximum size of a stack's variables. Each manager keeps those of all stacks in memory.
 const VARIABLES_BYTES_MAX: usize = 256 << 10;
 /// The longest name of a stack. It equals the limit that deployments enforce.
 const STACK_NAME_MAX: usize = 63;

@@ -35,7 +35,8 @@ use crate::{Deployer, apply::Writer, files::NoFiles, revocation::check_not_cance
 const STEP_INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// The interval for deployments that have not changed for a while: a canary may hold for days.
 const STEP_INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// In between, the interval is the time since the last change, divided by this.
+/// Between its minimum and maximum, the polling interval is the time since the last change divided
+/// by this.
 const STEP_INTERVAL_DIVISOR: u32 = 32;
 /// A controller rests this many times as long as its decisions took, so that a very large stack
 /// leaves time for its tasks.

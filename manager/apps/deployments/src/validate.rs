@@ -103,8 +103,8 @@ fn new_payload(payload: &Payload) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// `existing` is the spec without its references to objects that the plan creates. The plan has
-/// checked the ports.
+/// Validates a service spec of a plan. `existing` is the spec without its references to objects
+/// that the plan creates. The plan has already checked the ports.
 fn service_spec(
     tables: &Tables,
     old: Option<&Service>,

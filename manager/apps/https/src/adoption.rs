@@ -54,7 +54,8 @@ impl<'t> Traefiks<'t> {
         self.are_proxies && !self.options.iter().any(|options| options.has_resolver(resolver))
     }
 
-    /// Such a resolver takes all requests for challenges, also those for Skep's.
+    /// Returns whether any Traefik has a resolver for HTTP challenges. Such a resolver intercepts
+    /// all challenge requests, including Skep's.
     pub fn answer_challenges(&self) -> bool {
         self.options.iter().any(|options| options.has_challenge("httpchallenge"))
     }
@@ -70,7 +71,9 @@ impl<'t> Traefiks<'t> {
         ))
     }
 
-    /// A Traefik on the host's network publishes nothing, and a router may forward another port.
+    /// Returns whether all Traefiks publish ports, but none has port 80. One that publishes nothing
+    /// may be on the host's network. The target port counts too, because a router may forward
+    /// another port.
     fn lack_http_port(&self) -> bool {
         let lacks_it = |service: &&Service| {
             let held = Vec::from_iter(ports::held(service));

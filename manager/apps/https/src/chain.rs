@@ -41,7 +41,8 @@ pub fn check(tables: &Tables, new: &IssuedCertificate, now: i64) -> Result<Optio
     Ok(Some(Incomplete::Doubtful(format!("{what}, so visitors may get a warning; {advice}"))))
 }
 
-/// A self-signed certificate is its own issuer.
+/// Returns whether the chain includes the leaf's issuer. A self-signed certificate is its own
+/// issuer.
 fn has_issuer(issued: &IssuedCertificate) -> bool {
     let ders = Vec::from_iter(CertificateDer::pem_slice_iter(issued.chain.as_bytes()).flatten());
     let parsed = ders.iter().filter_map(|der| Some(parse_x509_certificate(der).ok()?.1));

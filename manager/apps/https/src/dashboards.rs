@@ -26,7 +26,8 @@ use crate::{
     sites::Sites,
 };
 
-/// Longer than a restart of a dashboard or its daemon.
+/// How long a dashboard may be silent before it counts as gone. This is longer than a restart of
+/// the dashboard or its daemon.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const PEM_BYTES_MAX: usize = 8 << 10;
 
@@ -93,7 +94,8 @@ pub fn set(tx: &mut Tx, route: &DashboardRoute) -> Result<CertificateChange> {
     Ok(CertificateChange { names: vec![route.name.clone()], warnings })
 }
 
-/// A service with a path of the name would share the dashboard's origin, and so its sessions.
+/// Fails if any service routes the name. Even a service with only a path would share the
+/// dashboard's origin, and so its sessions.
 fn check_free(tables: &Tables, name: &str) -> Result<()> {
     let has_name = |service: &Service| {
         service.spec.as_ref().is_some_and(|spec| {

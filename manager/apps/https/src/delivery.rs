@@ -35,12 +35,13 @@ use crate::{
     traefik,
 };
 
-/// Short, because a node that is back gets new routes only at the next retry.
+/// The backoff after a failed delivery. It is short, because a node that is back gets new routes
+/// only at the next retry.
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
-/// After a new file, the interval between commands doubles from this. A late write of the last
-/// leader is then soon replaced.
+/// The initial interval between commands after a new file. It doubles from there, so that a late
+/// write by the previous leader is soon replaced.
 const REPEAT_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Enough for the largest file on a slow line.
+/// The timeout of a call to a daemon. It is enough for the largest file on a slow link.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clock may be set while the loop waits for the next expiry.
 const WAIT_SECONDS_MAX: i64 = 3600;
@@ -153,7 +154,8 @@ async fn deliver_plans(
     }
 }
 
-/// A swarm without a proxy does not pay for a watch of its tasks.
+/// Waits until a proxy service exists, so that a swarm without one avoids the cost of watching
+/// tasks.
 async fn wait_for_proxy(https: &Https) {
     loop {
         let ((view, watcher), began) =
@@ -287,7 +289,7 @@ impl Delivery {
     }
 }
 
-/// `None` if the daemon has no proxy any more.
+/// Builds the command for a daemon. Returns `None` if the daemon no longer has a proxy.
 fn command(plan: &Plan, id: &str, challenges: &Challenges) -> Result<Option<ProxyCommand>, Status> {
     if let Some(error) = &plan.obstacle {
         return Err(Status::failed_precondition(error.to_string()));

@@ -42,7 +42,7 @@ pub fn invalid(why: impl ToString) -> HttpsError {
     HttpsError::Invalid(why.to_string())
 }
 
-/// Another server's text, as it is stored.
+/// Truncates another server's text and removes its control characters, for storage.
 pub fn short(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TEXT_CHARS_MAX).collect()
 }

@@ -18,7 +18,7 @@ use crate::{
     sites::{Sites, is_valid},
 };
 
-/// Seconds for which a check counts before an order.
+/// The seconds for which the result of a check remains valid for an order.
 const CHECK_LIFETIME: i64 = MINUTE;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -100,7 +100,7 @@ impl Https {
     }
 }
 
-/// A time in seconds since 1970.
+/// Converts a time to Unix seconds.
 pub fn seconds(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().try_into().unwrap_or(i64::MAX)
 }

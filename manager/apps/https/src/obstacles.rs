@@ -127,7 +127,8 @@ fn find_proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
     ))
 }
 
-/// Traefik skips a service that lacks one of these, and says so only in its log.
+/// Describes a required Traefik label that the service lacks. Traefik skips such a service, and
+/// says so only in its log.
 fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
     let needs_enable = sites.traefiks.options.iter().any(|options| !options.reads_all_services());
     let labels = [

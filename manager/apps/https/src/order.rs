@@ -20,12 +20,14 @@ use crate::{
     sites::Sites,
 };
 
-/// Some CAs need minutes. An order that takes longer is continued after a backoff.
+/// The timeout of one attempt at an order. Some CAs need minutes. An order that takes longer is
+/// continued after a backoff.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The delay between polls doubles from the first value to the second.
 const POLL_DELAY_MIN: Duration = Duration::from_millis(100);
 const POLL_DELAY_MAX: Duration = Duration::from_secs(5);
-/// A challenge that is still pending after this time is requested again. Some CAs try only once.
+/// How long a challenge may stay pending before its validation is requested again. Some CAs try
+/// only once.
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Stores the certificate or the failure. Fails only if it cannot.

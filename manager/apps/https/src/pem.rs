@@ -9,7 +9,7 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate, prelude::X509
 
 use crate::error::{Result, invalid};
 
-/// Real chains have up to 10 KiB.
+/// The maximum size of PEM text. Real chains have up to 10 KiB.
 const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub fn read(text: &str, now: i64) -> Result<IssuedCertificate> {

@@ -17,7 +17,7 @@ use tonic::Code;
 
 use crate::{Https, route_problems::is_selected, routes::Route, sites::Sites};
 
-/// A node needs 2 s to find that a task does not answer.
+/// The timeout for a probe of a task's port. A node needs 2 s to find that a task does not answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The names, and the paths, whose ports one request checks.
 const PROBES_MAX: usize = 32;

@@ -31,11 +31,12 @@ use crate::{
     traefik,
 };
 
-/// A daemon without a command for 30 s assumes that there is no leader, and stops checking sites.
+/// The interval at which a daemon's command is repeated. A daemon that gets none for 30 s assumes
+/// that there is no leader, and stops checking sites.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The CA may ask any proxy. A node that is away for longer than this delays no order.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// A proxy that works has a new file much sooner.
+/// How long to wait for proxies to confirm a new file. A working proxy has it much sooner.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The daemons that are linked to this manager.

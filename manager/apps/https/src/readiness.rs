@@ -23,8 +23,8 @@ use crate::{Https, ports::Probe, sites::Sites};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between checks of a task that has been refusing connections for `WAIT_TIMEOUT`.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// After this time, a task that refuses connections says so, and one that no proxy has tried is
-/// taken as ready. A new leader has its links to the nodes sooner.
+/// How long a new task may run before a refused connection is reported, or before it counts as
+/// ready if no proxy could probe it. A new leader has its links to the nodes sooner than this.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The only task of a service keeps its visitors for the monitor time of the new one, at most for
 /// this long. So a release that crashes in its first seconds gets none.
@@ -36,7 +36,8 @@ type Waiting = BTreeMap<TaskId, Instant>;
 
 enum Verdict {
     Ready,
-    /// The task is waiting. The string is the value of its label.
+    /// The task is not ready. The string is the value for its `AWAITS_PORT_LABEL`: the reason, or
+    /// empty if there is none to report.
     Waits(String),
 }
 
@@ -98,7 +99,7 @@ async fn check_all(https: &Https, waiting: &Waiting) {
     https.store.batch(&changes, write).await;
 }
 
-/// `None` if the task's label stays as it is.
+/// Checks a task's readiness, and returns the verdict if that changes the task's label.
 async fn new_label(
     https: &Https,
     sites: &Sites<'_>,
@@ -173,7 +174,7 @@ async fn accepts(
     false
 }
 
-/// A real proxy that shares a network with the task.
+/// Returns a real proxy task that shares a network with the task.
 fn proxy_for<'t>(sites: &Sites<'t>, task: &Task) -> Option<&'t Task> {
     let networks = |task: &Task| {
         let all = task.networks.iter().filter_map(|attachment| attachment.network.as_ref());

@@ -24,7 +24,8 @@ use crate::{
     wildcards,
 };
 
-/// Jobs of one kind at a time. Checks that wait for a timeout then delay no order.
+/// The maximum number of concurrent jobs of each kind. The limit is per kind so that checks waiting
+/// for a timeout delay no order.
 const JOBS_MAX: usize = 32;
 /// The backoff after a result cannot be stored. The delay after a failed order is kept in the
 /// certificate's record instead.

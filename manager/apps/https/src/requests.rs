@@ -24,7 +24,7 @@ use crate::{
     time_text,
 };
 
-/// Traefik reads all certificates again at each change.
+/// The maximum number of certificate records. Traefik reloads all certificates at each change.
 pub(crate) const RECORDS_MAX: usize = 5_000;
 
 /// Changes a record for the leader's loop, unless the operator has replaced or removed it since it

@@ -28,7 +28,7 @@ use tokio::{
 };
 use tonic::Status;
 
-/// Changes within this time cost one write.
+/// The delay before addresses are released, so that changes within it share one write.
 const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// The interval at which the nodes that do not answer are looked for in the store.
 const STALE_INTERVAL: Duration = Duration::from_secs(60);
@@ -43,7 +43,7 @@ pub struct Routed {
 }
 
 impl Routed {
-    /// `task_ids` has the task of each address.
+    /// Creates the set of routed addresses from the task ID of each address.
     pub fn new(task_ids: BTreeMap<IpAddr, String>) -> Routed {
         Routed { addresses: Arc::new(task_ids.keys().copied().collect()), task_ids }
     }

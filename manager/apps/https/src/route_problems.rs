@@ -112,7 +112,8 @@ fn standby_path<'t>(sites: &Sites<'t>, service: &'t Service) -> Option<RouteProb
         .then_some(RouteProblem { receiver: Some(receiver), ..problem })
 }
 
-/// At most one problem for each service.
+/// Finds the routes whose requests go to another service or router. Returns at most one problem for
+/// each service.
 fn hidden<'t>(sites: &Sites<'t>) -> Vec<RouteProblem<'t>> {
     let routers = Routers::of(sites);
     let claims = sites.claims.iter();

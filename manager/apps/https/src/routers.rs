@@ -30,7 +30,8 @@ pub struct Matcher<'t> {
 }
 
 impl<'t> Matcher<'t> {
-    /// Skep's route for this path, or a request that it should get.
+    /// Builds the matcher of Skep's route for this path. It can also stand for a request that the
+    /// route should get.
     pub fn of_route(service: &'t Service, host: &str, path: &str) -> Matcher<'t> {
         Matcher {
             service,
@@ -60,8 +61,8 @@ impl<'t> Matcher<'t> {
             && (self.entry_points.is_empty() || has_entry_points)
     }
 
-    /// A priority that replaces the other route, as for a maintenance page, or that makes the other
-    /// one a fallback.
+    /// Returns whether an explicit priority shows that hiding `other` is intended, as for a
+    /// maintenance page or a fallback.
     pub fn is_meant_to_hide(&self, other: &Matcher<'_>) -> bool {
         (self.has_explicit_priority || other.has_explicit_priority) && self.path == other.path
     }
@@ -155,7 +156,8 @@ fn is_secure(entry_points: &BTreeSet<String>) -> bool {
     SECURE_ENTRY_POINTS.iter().any(|name| entry_points.contains(*name))
 }
 
-/// Each path begins with a slash, so that alone means the same as none.
+/// Normalizes `/` to the empty path. Every path begins with a slash, so the two match the same
+/// requests.
 fn plain_path(path: &str) -> String {
     if path == "/" { String::new() } else { path.to_owned() }
 }

@@ -23,8 +23,9 @@ use skep_proto::{
 
 use crate::sites::{Sites, container};
 
-/// Lower than the default of users' routers, which is the length of their rule, so that those keep
-/// their requests. They often give 1 to a fallback.
+/// The base priority of Skep's routes. It is below the default of user-defined routers, which is
+/// the length of their rule, so that those keep their requests. It is above 1, which users often
+/// give to a fallback.
 const NAME_PRIORITY: usize = 2;
 
 /// An entry of `skep.https`, with the addresses of the tasks.
@@ -141,8 +142,8 @@ impl<'t> Sites<'t> {
         })
     }
 
-    /// A task that is leaving, not ready yet, or on a silent node serves only while there is no
-    /// other.
+    /// Returns the tasks that get a service's requests. A task that is leaving, not ready yet, or
+    /// on a silent node is included only if there is no other.
     pub fn serving_tasks(&self, service: &Service) -> Vec<&'t Task> {
         let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && (is_wanted(task) || is_leaving(task)));

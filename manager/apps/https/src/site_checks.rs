@@ -43,8 +43,8 @@ pub fn planned(tables: &Tables, now: i64) -> Planned {
 }
 
 impl Sites<'_> {
-    /// One check for each name and service with a running task. A service without one is stopped on
-    /// purpose, or has a finding of its own.
+    /// Returns one check for each name and service that has a running task. A service without one
+    /// was stopped on purpose, or has a finding of its own.
     pub fn checks(&self, now: i64) -> Vec<SiteCheck> {
         let (routers, may_order) = (Routers::of(self), self.may_proxy_order());
         let mut checks = BTreeMap::new();
@@ -134,7 +134,8 @@ impl Sites<'_> {
         published.or(forwarded).filter(|_| is_running(task)).map(|port| (*port).clone())
     }
 
-    /// A number that changes with the spec and the running tasks; `None` if none runs.
+    /// Returns a hash of the service's spec version and running tasks, or `None` if no task is
+    /// running.
     fn revision(&self, service: &Service) -> Option<u64> {
         let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && !is_on_lost_node(self.tables, task));

@@ -174,7 +174,8 @@ pub fn is_relevant(service: &Service) -> bool {
         || service.spec.iter().any(traefik_tls::has_routers)
 }
 
-/// During an update that removes the mount, old tasks still have it.
+/// Returns whether the service is a proxy. During an update that removes the proxy mount, it counts
+/// for as long as old tasks have the mount.
 pub fn is_proxy_service(tables: &Tables, service: &Service) -> bool {
     let [is, was] = [&service.spec, &service.previous_spec]
         .map(|spec| spec.as_ref().is_some_and(|spec| is_proxy(spec.task.as_deref())));

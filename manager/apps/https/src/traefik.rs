@@ -16,12 +16,14 @@ use crate::{
     sites::{Sites, is_valid},
 };
 
-/// Higher than the default of any router, which is the length of its rule.
+/// The priority of the ACME challenge routers. It exceeds the default of any router, which is the
+/// length of its rule.
 const CHALLENGE_PRIORITY: u32 = 1_000_000;
-/// No router of a service may get a request for a dashboard: it has the user's session.
+/// The priority of a dashboard's router. No service may get a dashboard's requests, because they
+/// carry the user's session.
 const DASHBOARD_PRIORITY: u32 = CHALLENGE_PRIORITY - 1;
 
-/// JSON, which is also YAML.
+/// Builds Traefik's dynamic configuration file. It is JSON, which is also valid YAML.
 pub fn file(sites: &Sites<'_>, now: i64) -> Vec<u8> {
     // Traefik repeats a request only if it could not connect, as to a task on a dead machine.
     let mut http = json!({
@@ -164,7 +166,8 @@ fn add_dashboard(http: &mut Value, route: &DashboardRoute) {
     });
 }
 
-/// A redirect to HTTPS wins over any router, so challenges are also answered with TLS.
+/// Adds the routers for ACME challenges. A redirect to HTTPS takes precedence over any router, so
+/// challenges are also answered over TLS.
 fn add_challenges(http: &mut Value) {
     let mut router = json!({
         "rule": format!("PathPrefix(`{CHALLENGE_PATH}`)"),
@@ -178,8 +181,9 @@ fn add_challenges(http: &mut Value) {
     http["services"]["skep-acme"]["loadBalancer"]["servers"] = json!([server]);
 }
 
-/// Traefik may choose any certificate that has a name. So an expired one is left out if one of its
-/// names has a valid one. Otherwise it stays, because the leader's clock may be wrong.
+/// Returns the certificates to give to Traefik. Traefik may choose any certificate that matches a
+/// name, so an expired one is left out if one of its names has a valid one. Otherwise it stays,
+/// because the leader's clock may be wrong.
 fn certificates(sites: &Sites<'_>, now: i64) -> Vec<Value> {
     let has_valid = |name: &String| {
         sites

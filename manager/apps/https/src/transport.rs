@@ -9,9 +9,10 @@ use reqwest::{Certificate, redirect::Policy};
 
 use crate::error::{HttpsError, Result, invalid, short};
 
-/// Shorter than the timeout of a command.
+/// The timeout of one HTTP request. It is shorter than the timeout of a command.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// A chain has a few KiB, and a page of DNS records some dozens.
+/// The maximum size of a response body. A chain has a few KiB, and a page of DNS records a few
+/// dozen.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
 #[async_trait::async_trait]
@@ -26,7 +27,8 @@ pub struct Internet {
 }
 
 impl Internet {
-    /// Without `roots`, the server's certificate is checked against the CAs of the machine.
+    /// Creates an HTTPS client that trusts the PEM certificates in `roots`, or the machine's CAs if
+    /// that is empty.
     pub async fn new(peer: &'static str, roots: &str) -> Result<Internet> {
         let mut builder = reqwest::Client::builder()
             .https_only(true)

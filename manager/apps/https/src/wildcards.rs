@@ -13,8 +13,9 @@ use crate::{
     sites::{Sites, is_valid},
 };
 
-/// An ordered wildcard is stored as adopted. An older leader then keeps it, and reports that it
-/// cannot renew it. It would remove an ordered certificate that no service names.
+/// Returns whether the record is a wildcard that Skep orders. Such a record is stored as adopted,
+/// so that an older leader keeps it and reports that it cannot renew it. That leader would remove
+/// an ordered certificate that no service names.
 pub fn is_ordered_wildcard(record: &SiteCertificate) -> bool {
     record.name.starts_with('*') && record.source() == Source::Adopted
 }

@@ -134,7 +134,8 @@ impl Choice {
         Ok(newest.clone())
     }
 
-    /// `None` if the chosen backups include all of this one's run that the swarm still uses.
+    /// Describes how the restore would mix data of different runs. Returns `None` if `chosen`
+    /// includes every backup of this backup's run whose volume is still in use.
     pub fn mix(&self, tables: &Tables, backup: &Backup, chosen: &[&RunVolume]) -> Option<Mix> {
         let mut left_out = Vec::new();
         for part in self.catalog.of_run(backup).filter(|part| part.kind() == Kind::Files) {

@@ -21,7 +21,7 @@ use skep_volumes::{kept, users};
 
 use crate::{choice::Choice, restore::former_node};
 
-/// A sentence for each doubt about a restore.
+/// Returns a sentence for each doubt about the backups that a restore uses.
 pub fn of_run(tables: &Tables, samples: &Samples, choice: &Choice, run: &BackupRun) -> Vec<String> {
     let mut doubts = BTreeSet::new();
     for backup in run.volumes.iter().filter_map(|volume| volume.backup.as_ref()) {

@@ -96,7 +96,7 @@ fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -
     }
 }
 
-/// `None` if it has no data that anybody relies on.
+/// Describes a volume's data. Returns `None` if the volume has no data that anybody relies on.
 fn of_volume(tables: &Tables, volume: &LocalVolume) -> Option<LocalData> {
     let users = volume.service_names.iter().filter_map(|name| service(tables, name));
     let users = Vec::from_iter(users.filter_map(|user| Some((user, user.spec.as_ref()?))));
@@ -129,7 +129,7 @@ fn of_volume(tables: &Tables, volume: &LocalVolume) -> Option<LocalData> {
     })
 }
 
-/// While the node does not report, the pin tells whether the volume had data.
+/// Returns whether the volume has data. While its node does not report, the pin decides.
 fn has_data(volume: &LocalVolume) -> bool {
     match volume.size_bytes {
         Some(bytes) => bytes > 0,

@@ -39,7 +39,8 @@ use crate::{
 
 /// A cleanup gives up when backups have waited for it this many minutes.
 const HOLD_MINUTES_MAX: u32 = 30;
-/// Each check reads another part, so a weekly one reads all data each month.
+/// The number of parts into which checks divide the repository's data. Each check reads the next
+/// part, so weekly checks read all data each month.
 const PARTS: u32 = 4;
 
 impl Runner {

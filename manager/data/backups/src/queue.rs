@@ -10,9 +10,9 @@ use skep_proto::skep::{
 
 use crate::runs::overlap;
 
-/// Runs of one kind at a time. They share the repository's bandwidth.
+/// The maximum number of concurrent runs of one kind. They share the repository's bandwidth.
 const STARTED_MAX: usize = 16;
-/// After this time, a run no longer counts for other stacks.
+/// How long a started run counts against the runs of other stacks.
 const SLOW_SECONDS: u64 = 5 * 60;
 const HOUR: u64 = 3600;
 /// A cleanup that has waited this long holds new backups for a part of each hour.

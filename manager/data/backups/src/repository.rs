@@ -41,13 +41,14 @@ use crate::{
 const SCHEDULE_DEFAULT: &str = "@hourly";
 const KEEP_DEFAULT: &str = "last=6,hourly=24,daily=7,weekly=4,monthly=6";
 const CHECK_SCHEDULE_DEFAULT: &str = "0 6 * * 0";
-/// After the default time of backups, and before that of the check.
+/// The default schedule of cleanups: after the default time of backups, and before that of the
+/// check.
 pub const CLEANUP_SCHEDULE_DEFAULT: &str = "30 5 * * *";
-/// In place of the schedule of cleanups.
+/// The schedule value that turns cleanups off.
 pub const OFF: &str = "off";
 /// The nodes that try a new repository.
 const PROBED_MAX: usize = 20;
-/// Keeps a reply below the limit for a message.
+/// The maximum number of listed backups, which keeps a reply below the message size limit.
 const LISTED_MAX: usize = 10_000;
 const PART_BYTES: usize = 256 << 10;
 
@@ -102,7 +103,7 @@ impl Backups {
         Ok(summary)
     }
 
-    /// All data that tasks keep on nodes.
+    /// Lists all data that tasks keep on nodes.
     pub async fn local_data(&self) -> Result<Vec<skep_proto::skep::LocalData>> {
         let view = self.volumes.store.view();
         let samples = self.volumes.reports.samples();
@@ -253,7 +254,8 @@ pub fn find<'c>(catalog: &'c Catalog, id: &str) -> Result<&'c Backup> {
     }
 }
 
-/// A drill proves only the backups that it has restored. It may have left out others of their run.
+/// Returns whether the drill has proven the backup. A drill proves only the backups that it
+/// restored, and may have left out others of their run.
 fn has_proven(drill: &BackupStatus, backup: &Backup) -> bool {
     let is_of_proven_run = drill.last.as_ref().is_some_and(|last| last.run() == backup.run());
     is_of_proven_run && drill.drilled_volumes.contains(&backup.volume)

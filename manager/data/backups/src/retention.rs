@@ -12,7 +12,7 @@ const DAY: i64 = 24 * HOUR;
 /// The minimum time to keep the backup that precedes a much smaller one, counted from the time of
 /// the smaller one.
 const SHRUNK_SECONDS: i64 = 30 * DAY;
-/// Below these sizes, a change by half, or to a tenth, says nothing.
+/// The minimum sizes at which shrinking by half, or to a tenth, is significant.
 const HALVED_BYTES_MIN: u64 = 1 << 20;
 const DECIMATED_BYTES_MIN: u64 = 1 << 10;
 

@@ -38,7 +38,7 @@ const SWARM_TIMEOUT_SECONDS: i64 = 3600;
 const MAY_BE_DAMAGED: &str = "it may share the damage that was found; repair the \
     repository, and run 'skep backup check'";
 
-/// A run without volumes.
+/// Creates a run of this kind without volumes.
 pub fn of_kind(kind: Kind) -> BackupRun {
     let timeout_seconds = if kind == Kind::Swarm { SWARM_TIMEOUT_SECONDS } else { TIMEOUT_SECONDS };
     BackupRun { kind: kind.into(), timeout_seconds, ..Default::default() }

@@ -42,8 +42,8 @@ use crate::{
     writers,
 };
 
-/// All files are read once in each period of this length. restic skips a file by its times, and a
-/// write through a mapping does not always set them.
+/// The period in which all files are read in full once. restic skips a file by its timestamps,
+/// which a write through a memory mapping does not always update.
 const FULL_READ_SECONDS: i64 = 28 * 24 * 3600;
 
 impl Runner {
@@ -336,7 +336,8 @@ fn parent_id(previous: &Backup, new: &Backup) -> String {
     if before == now { previous.id.clone() } else { String::new() }
 }
 
-/// A deployer who may mount a host path must not stop the other stacks that mount it.
+/// Checks that a backup that a deployer may have set up stops no other stack. A deployer who may
+/// mount a host path must not stop the other stacks that mount it.
 fn check_stopped_stacks(tables: &Tables, run: &BackupRun) -> Result<()> {
     let names = run.names();
     let users = users::of_volumes(tables, &names, &run.node_id);

@@ -304,7 +304,8 @@ fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
     }
 }
 
-/// A new schedule makes no old backup a fresh one, and no fresh one overdue before it had its turn.
+/// Returns when a backup is overdue after its schedule has changed. A new schedule neither makes an
+/// old backup fresh, nor makes a fresh one overdue before its next due time.
 fn overdue_after_change(status: &BackupStatus, schedule: &Schedule, now: i64) -> i64 {
     let Some(time) = runs::data_time(status) else { return overdue_after(schedule, now) };
     let by_age = overdue_after(schedule, time.min(now));

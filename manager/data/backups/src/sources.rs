@@ -81,7 +81,7 @@ impl Source {
     }
 }
 
-/// All sources.
+/// Returns the backup sources of all services.
 pub fn all(tables: &Tables) -> Vec<Source> {
     let mut sources = Vec::new();
     for service in tables.all::<Service>() {
@@ -139,8 +139,9 @@ fn key(run: &BackupRun, volume: &RunVolume) -> (String, String) {
     }
 }
 
-/// A label decides how data is saved and how long it is kept, also if a service without one mounts
-/// the same data.
+/// Removes the data that a backup label covers from the sources with the default policy. A label
+/// decides how data is saved and how long it is kept, even if a service without one mounts the same
+/// data.
 fn remove_labelled_from_defaults(sources: &mut Vec<Source>) {
     let is_default =
         |source: &Source| source.users[0].policy.as_ref().is_some_and(|it| it.is_default);

@@ -33,11 +33,11 @@ use crate::{Backups, queue, runs};
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
 /// The maximum number of attempts at a run's copy or download.
 const ATTEMPTS_MAX: u32 = 3;
-/// A node reports its progress every 10 s at least.
+/// How long to wait for a node's next progress report. A node sends one at least every 10 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between writes of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// A message of progress has about 100 bytes.
+/// The maximum size of a progress message. A real one has about 100 bytes.
 const PROGRESS_BYTES_MAX: usize = 1 << 16;
 /// The interval at which waiting runs are looked at without a change.
 const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
@@ -237,7 +237,7 @@ impl Runner {
         self.rng.random_range(1..u64::MAX)
     }
 
-    /// A command for the run's transfer of a volume or a host path.
+    /// Builds a node command for the run's transfer of a volume or a host path.
     pub async fn command(
         &self,
         action: Action,

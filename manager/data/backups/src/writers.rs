@@ -13,7 +13,8 @@ use skep_restic::{
 use skep_store::{Tables, Tx};
 use skep_volumes::Result;
 
-/// A backup counts as foreign when so many leaders have followed its own.
+/// The number of leaders that are remembered as writers. A backup counts as foreign once this many
+/// leaders have followed the one that made it.
 const WRITERS_MAX: usize = 4096;
 
 /// Counts a run before anything of it is uploaded, and returns its history.
@@ -67,8 +68,8 @@ pub fn accept(tx: &mut Tx, swarm: &str, backups: &[&Backup]) -> Result<()> {
     Ok(save(tx, &record)?)
 }
 
-/// A damaged record counts as an empty one. Backups then continue, and all earlier ones are
-/// foreign, so none is deleted.
+/// Reads the known writers of a swarm. A damaged record counts as empty, so backups continue, and
+/// all earlier ones count as foreign and are not deleted.
 fn known(tables: &Tables, swarm: &str) -> Result<BackupWriters> {
     match writers(tables, swarm) {
         Err(ReadError::Damaged(_)) => {

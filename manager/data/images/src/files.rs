@@ -27,7 +27,7 @@ use crate::error::{ImageError, Result};
 
 /// How long to keep a file that no image refers to. An upload may be slow, or be retried.
 pub const LEASE: Duration = Duration::from_secs(6 * 3600);
-/// A file counts as at least this, so that the quota also limits their number.
+/// The minimum size that a file counts as, so that the quota also limits the number of files.
 pub const FILE_BYTES_MIN: u64 = 128 << 10;
 /// The longest name of a stack.
 const STACK_BYTES_MAX: usize = 63;
@@ -87,7 +87,7 @@ impl Files {
         self.folder.join("blobs").join(&key.path)
     }
 
-    /// `None` if the blob is not there.
+    /// Returns the size of a blob's file, or `None` if it does not exist.
     pub fn size(&self, key: &Key) -> Option<u64> {
         fs::metadata(self.path(key)).ok().map(|found| found.len())
     }
@@ -102,7 +102,7 @@ impl Files {
         })
     }
 
-    /// Each blob, and its size.
+    /// Lists all blobs with their sizes.
     pub fn list(&self) -> Result<Vec<(Key, u64)>> {
         let mut all = Vec::new();
         for folder in entries(&self.folder.join("blobs"))? {

@@ -25,8 +25,8 @@ use crate::{
     upload::EARLY_COPY_BYTES_MIN,
 };
 
-/// Copies end if the upload needs longer for [`EARLY_COPY_BYTES_MIN`], because a fetch of the same
-/// layer from a quicker upload waits for them.
+/// The time in which an upload must deliver each [`EARLY_COPY_BYTES_MIN`]. Copies of a slower
+/// upload are ended, because they block a fetch of the same layer from a quicker one.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of recent pieces that are kept as received, which avoids compressing them again. A
 /// copy that lags further behind reads from the file.

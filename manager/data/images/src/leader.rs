@@ -30,7 +30,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 type Lacking = BTreeMap<String, BTreeSet<String>>;
 
 impl Images {
-    /// Never returns; safe to drop: the next leader continues from the store.
+    /// Maintains the image records on the leader. Never returns. It is safe to drop the future,
+    /// because the next leader continues from the store.
     pub fn lead(self) -> BoxFuture<'static, ()> {
         Box::pin(self.keep_records())
     }

@@ -41,7 +41,7 @@ pub use self::{
 };
 use self::{files::Files, following::Arrived, transfers::Transfers};
 
-/// Uploads that one manager takes at a time. Others wait.
+/// The maximum number of concurrent uploads to one manager. Others wait.
 const UPLOADS_MAX: usize = 16;
 
 /// The dependencies and folders of a manager's image store.
@@ -113,7 +113,7 @@ impl Images {
         member.raft_id == self.0.config.group.own_raft_id()
     }
 
-    /// In Unix seconds.
+    /// Returns the current time in Unix seconds.
     fn now(&self) -> i64 {
         unix_seconds(self.0.config.clock.now())
     }

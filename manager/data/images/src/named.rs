@@ -59,7 +59,8 @@ pub fn services(tables: &Tables, image: &SwarmImage) -> Vec<String> {
         .collect()
 }
 
-/// A stock leader stores a name without a digest as it is.
+/// Returns whether `name` refers to the image. A name without a digest is matched by its tag,
+/// because a stock leader stores such names unresolved.
 fn means(name: &str, image: &SwarmImage) -> bool {
     Name::of(name).is_some_and(|name| {
         name.repository == image.repository
@@ -70,7 +71,7 @@ fn means(name: &str, image: &SwarmImage) -> bool {
     })
 }
 
-/// All files of an image.
+/// Returns all blobs of an image, including its manifests.
 pub(crate) fn blobs(image: &SwarmImage) -> impl Iterator<Item = &Blob> {
     image.blobs.iter().chain(&image.manifests)
 }

@@ -14,9 +14,9 @@ pub type Pieces = BoxStream<'static, Result<BlobPiece, Status>>;
 /// The methods of `skep.v1.ImageFiles` at the manager with an address.
 #[async_trait::async_trait]
 pub trait Peers: Send + Sync {
-    /// `CopyBlob`.
+    /// Calls `CopyBlob` on the manager at `addr`.
     async fn copy(&self, addr: &str, request: CopyBlobRequest) -> Result<Pieces, Status>;
-    /// `CheckBlobs`.
+    /// Calls `CheckBlobs` on the manager at `addr`.
     async fn check(&self, addr: &str, request: CheckBlobsRequest) -> Result<MissingBlobs, Status>;
 }
 

@@ -55,7 +55,8 @@ fn next_piece(reader: &mut Reader, offset: u64, compress: bool) -> Result<Option
     Ok(None)
 }
 
-/// A token gives the blobs of one image, and tells nothing about others.
+/// Returns the image that the request's token grants access to. A token covers the blobs of one
+/// image, and reveals nothing about others.
 fn authorize(
     tables: &Tables,
     request: &PullBlobRequest,

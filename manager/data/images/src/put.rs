@@ -24,7 +24,7 @@ const KEPT_SECONDS: i64 = 7 * 24 * 3600;
 /// within Docker's limit of 255 characters.
 const NAME_BYTES_MAX: usize = 100;
 const TAG_BYTES_MAX: usize = 128;
-/// An image keeps its newest tags.
+/// The maximum number of tags of an image. The newest are kept.
 const TAGS_MAX: usize = 100;
 
 impl Images {

@@ -14,9 +14,9 @@ use crate::{
     named,
 };
 
-/// A removal that waits also delays the next pushes.
+/// How long a removal waits for the lock. While it waits, it also delays later pushes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Removals in one transaction.
+/// The maximum number of removals in one transaction.
 const BATCH_MAX: usize = 100;
 
 impl Images {

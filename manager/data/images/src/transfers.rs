@@ -24,7 +24,7 @@ impl<S> Default for Transfers<S> {
 }
 
 impl<S> Transfers<S> {
-    /// `None` if the blob has a transfer already.
+    /// Registers a transfer of the blob. Returns `None` if the blob already has one.
     pub fn begin(&self, key: Key, state: S) -> Option<Transfer<'_, S>> {
         let mut all = self.0.lock();
         let Entry::Vacant(entry) = all.entry(key.clone()) else { return None };

@@ -22,12 +22,14 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(3600);
 const CHANGES_DELAY: Duration = Duration::from_secs(1);
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(2), Duration::from_secs(300));
-/// All files are read this long after the start, and then once in each interval.
+/// The delay from startup to the first scrub, which reads all files. Later scrubs run once in each
+/// interval.
 const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(3600);
 const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Images {
-    /// Never returns; safe to drop.
+    /// Keeps this manager's blob files in line with the stored images. Never returns, and is safe
+    /// to drop.
     pub async fn keep_up(self) {
         let mut attempts = Attempts::new(Activity::ImageFiles, String::new());
         let (mut backoff, mut scrub_at) =
@@ -63,7 +65,8 @@ impl Images {
         }
     }
 
-    /// A pass looks at every file, so the files of one push share it.
+    /// Waits for a change of the files, and then a little longer. A pass examines every file, so
+    /// the files of one push should share a pass.
     async fn files_have_changed(&self) {
         self.0.files_changed.notified().await;
         sleep(CHANGES_DELAY).await;

@@ -21,13 +21,14 @@ use crate::{
 
 /// The longest wait for the next piece.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(120);
-/// A file is synced in such steps, and the room checked. One large sync would delay those of the
-/// raft log.
+/// The number of bytes after which an upload is synced and the free space is checked. One large
+/// sync would delay those of the raft log.
 const STEP_BYTES: u64 = 16 << 20;
 /// The other managers begin to copy a layer when it has this size. Smaller ones wait for their
 /// image.
 pub(crate) const EARLY_COPY_BYTES_MIN: u64 = 4 << 20;
-/// More than the layers of all platforms of an image.
+/// The maximum number of digests in one request. This exceeds the layers of all platforms of an
+/// image.
 const ASKED_MAX: usize = 2048;
 
 impl Images {

@@ -33,8 +33,8 @@ pub struct AnonymousData<'a> {
 }
 
 impl<'a> AnonymousData<'a> {
-    /// `None` if the spec asks for the volume, or if its data is not needed. Each run of a job is
-    /// meant to begin anew.
+    /// Describes the data in a task's anonymous volume at `path`. Returns `None` if the spec asks
+    /// for the volume, or if its data is not needed. Each run of a job is meant to start afresh.
     fn of(service: &'a Service, task: &'a Task, path: &'a str) -> Option<AnonymousData<'a>> {
         let is_in_spec = mounts(task.spec.as_deref())
             .iter()

@@ -23,8 +23,8 @@ use crate::{
 };
 
 impl Volumes {
-    /// A volume or its snapshot as an archive. A snapshot can be read once. A volume that tasks
-    /// write to is first copied with a pause, in the transfer `new_id`.
+    /// Streams a volume or its snapshot as an archive. A snapshot can be read only once. A volume
+    /// that tasks write to is first copied with a pause, in the transfer `new_id`.
     pub async fn export(
         &self,
         request: &ExportVolumeRequest,
@@ -108,7 +108,8 @@ impl Volumes {
     }
 }
 
-/// A node has one transfer for each volume, so a new one would end that of a backup or a move.
+/// Returns whether a backup run or an operation is using the volume. A node has one transfer for
+/// each volume, so a new one would abort theirs.
 fn is_being_copied(tables: &Tables, name: &str) -> bool {
     let mut saved = backups::open_runs(tables).into_iter().flat_map(|run| run.names());
     saved.any(|other| other == name) || volumes::active_operation(tables, name).is_some()

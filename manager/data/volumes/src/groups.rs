@@ -14,7 +14,7 @@ use crate::task_scans;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Never returns; safe to drop.
+/// Handles the tasks that wait for their data group. Never returns, and is safe to drop.
 pub async fn run(store: &Store) {
     let mut attempts = Attempts::new(Activity::VolumeOperations, "data groups".to_owned());
     let mut scanned_at = Instant::now();
@@ -43,7 +43,8 @@ pub async fn run(store: &Store) {
     }
 }
 
-/// Without a group, only the tasks of a former member can wait for one.
+/// Returns whether to scan the tasks now. If no service is in a data group, scans are less
+/// frequent, because only the tasks of a former member can be waiting.
 pub(crate) fn is_scan_due(tables: &Tables, since_last: Duration) -> bool {
     since_last >= task_scans::interval_min(tables.count::<Task>())
         || tables.all::<Service>().any(|service| DataGroup::of_service(service).is_some())

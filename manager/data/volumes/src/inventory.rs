@@ -88,7 +88,8 @@ fn compare(tables: &Tables, samples: &Samples) -> Difference {
     Difference { new: present, old: old_copies(tables, samples), missing }
 }
 
-/// Without a pin, the operator has given up the newer data, and tasks may use any copy.
+/// Returns the copies that nodes report as old, but that are not yet recorded as old. Volumes
+/// without a pin are skipped: the operator has given up the newer data, and tasks may use any copy.
 fn old_copies(tables: &Tables, samples: &Samples) -> Vec<Key> {
     let old = reported(tables, samples).filter(|(volume, node)| {
         volume.mark.as_ref().is_some_and(|mark| mark.is_old)

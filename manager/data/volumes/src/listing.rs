@@ -33,7 +33,7 @@ use crate::{
     users::{self, User, service_names},
 };
 
-/// Each volume on each node, by name.
+/// Lists each volume on each node, sorted by name.
 pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
     let mut keys = present(tables, samples);
     keys.extend(existing::keys(tables));
@@ -68,7 +68,7 @@ pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
     listed.filter(|volume| !is_gone(volume)).collect()
 }
 
-/// A volume without its users and its operation.
+/// Describes a volume on a node, without its users and its operation.
 pub(crate) fn describe(
     tables: &Tables,
     samples: &Samples,

@@ -24,9 +24,10 @@ use crate::{
     error::{Result, VolumeError, refuse},
 };
 
-/// A slow machine needs this long to pull a large image, or to count millions of files.
+/// The timeout of a long volume command. A slow machine needs this long to pull a large image, or
+/// to count millions of files.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// Enough for a synced write on a busy disk.
+/// The timeout of a quick volume command. It is enough for a synced write on a busy disk.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(15);
 /// The outcome of a merge names each file that it changes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;

@@ -187,7 +187,8 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
     Ok(VolumeChange { hostname: host, warnings, ..Default::default() })
 }
 
-/// A warning about the pins that a change on this host leaves as they are.
+/// Returns a warning about the volume's pins on other hosts, which a change on this host does not
+/// affect.
 fn other_pins(tables: &Tables, name: &str, host: &str) -> Option<String> {
     let pins = pins::of_volume(tables, name).unreadable_as_absent();
     let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|other| *other != host));
@@ -205,7 +206,7 @@ pub(crate) fn add_own_pin(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> 
     Ok(pins::add(tx, &pin)?)
 }
 
-/// A volume takes one operation at a time.
+/// Refuses if the volume has an active operation. A volume can have only one at a time.
 pub fn check_idle(tables: &Tables, name: &str) -> Result<()> {
     check_versions::<VolumeOperation>(tables, &[])?;
     volumes::active_operation(tables, name).map_or(Ok(()), |active| {

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-/// Reading a task takes about 0.5 µs, so a loop uses half a percent of a core.
+/// The time that each task adds to the interval between scans. Reading a task takes about 0.5 µs,
+/// so a loop uses half a percent of a core.
 const INTERVAL_PER_TASK: Duration = Duration::from_micros(100);
 
 /// Returns the minimum interval between two scans of this many tasks.

@@ -73,8 +73,9 @@ impl Uses {
 }
 
 impl Candidate {
-    /// `None` if a container uses the volume, or if it is not known to be from a service of this
-    /// stack. An empty `stack` means any service.
+    /// Decides from the node's answer whether the volume is unused. Returns `None` if a container
+    /// uses it, or if it is not known to come from a service of this stack. An empty `stack` means
+    /// any service.
     fn judge(self, answer: Result<VolumeFacts>, stack: &str) -> Option<UnusedVolume> {
         let problem = answer.as_ref().err().map(ToString::to_string).unwrap_or_default();
         let facts = answer.unwrap_or_default();
@@ -118,7 +119,8 @@ impl Volumes {
         Ok(UnusedVolumes { volumes, service_names })
     }
 
-    /// `None` if what the node says speaks against a removal.
+    /// Inspects the candidate on its node. Returns `None` if the answer shows that it must not be
+    /// removed.
     pub(crate) async fn ask_node(&self, candidate: Candidate, stack: &str) -> Option<UnusedVolume> {
         let answer = if candidate.is_node_removed {
             Ok(VolumeFacts::default())

@@ -228,8 +228,8 @@ impl Answerer {
         id.ok_or_else(|| Status::not_found("the task has no container"))
     }
 
-    /// Older engines set `OOMKilled` only when the container ends. They remember their last 256
-    /// events.
+    /// Returns whether the engine has an out-of-memory event for the container. Older engines set
+    /// `OOMKilled` only when the container ends, but they remember their last 256 events.
     async fn has_oom_event(&self, container_id: &str) -> bool {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let filters =

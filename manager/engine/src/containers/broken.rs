@@ -13,7 +13,8 @@ use tracing::warn;
 
 /// The engine's error for the counters of a container that has lost its network namespace.
 const NO_NAMESPACE: &str = "invalid id: id is empty";
-/// A container that is just stopping can give that error once.
+/// How often a container must give the error before it counts as broken. One that is just stopping
+/// can give it once.
 const SIGHTINGS_MIN: u32 = 3;
 /// The node sends no report meanwhile. The engine continues after it.
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -16,7 +16,7 @@ use crate::net_namespace;
 /// The connection does not leave the machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `container` is the engine's description.
+/// Connects to a TCP port of a container. `container` is the engine's description of it.
 pub async fn connect(container: &Value, port: u32) -> Result<tokio::net::TcpStream, Status> {
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument("invalid port"))?;
 

@@ -14,7 +14,8 @@ use crate::net_namespace;
 const LISTEN: &str = "0A";
 const LISTENERS_MAX: usize = 1_000;
 
-/// `None` if the container does not run, or this process cannot enter its namespace.
+/// Returns the TCP addresses on which a container listens. Returns `None` if it is not running, or
+/// this process cannot enter its namespace.
 pub async fn of(container: &Value) -> Option<Vec<SocketAddr>> {
     net_namespace::run(container, of_this_thread).await.ok()?
 }
@@ -31,7 +32,8 @@ fn read(path: &str) -> Option<Vec<SocketAddr>> {
     Some(rows.map_while(|row| listener(&row.ok()?)).take(LISTENERS_MAX).collect())
 }
 
-/// An address is written as words of 32 bits, each in the byte order of the machine.
+/// Parses a line of the kernel's TCP table, if it is a listening socket. An address is written as
+/// 32-bit words, each in native byte order.
 fn listener(line: &str) -> Option<SocketAddr> {
     let [_, local, _, LISTEN, ..] = Vec::from_iter(line.split_whitespace())[..] else {
         return None;

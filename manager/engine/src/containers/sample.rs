@@ -48,7 +48,7 @@ impl Sample {
         })
     }
 
-    /// `None` if no time has passed.
+    /// Computes the usage between `earlier` and this sample. Returns `None` if no time has passed.
     pub fn usage_since(&self, earlier: &Sample) -> Option<ResourceUsage> {
         let seconds =
             self.nanos.checked_sub(earlier.nanos).filter(|nanos| *nanos > 0)? as f64 / 1e9;

@@ -33,7 +33,8 @@ use crate::{
 
 /// The problem of a node whose engine must not be called, because that would start it.
 pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
-/// Engines before version 25 answer all waiting requests for counters once a second.
+/// The maximum number of concurrent requests for counters. Engines before version 25 answer all
+/// waiting requests once a second.
 const REQUESTS_MAX: usize = 64;
 /// The interval between the reports of an idle node. Managers discard a report after 20 s.
 const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -210,7 +211,8 @@ impl Sampler {
     }
 }
 
-/// After some hours, the socket of a frozen engine takes no more connections.
+/// Returns whether the listen backlog of the engine's socket is full, as it is after the engine has
+/// been frozen for some hours.
 async fn has_full_backlog(engine: &Engine) -> bool {
     let connected = UnixStream::connect(engine.socket()).await;
     connected.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)

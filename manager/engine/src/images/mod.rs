@@ -30,9 +30,11 @@ use crate::{
 
 /// The containers of tasks stay for some updates, and the engine remembers 256 events.
 const OBSERVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Everything that the record needs is an event, which makes the node active.
+/// The polling interval on an idle node. It can be long, because every relevant change is an event,
+/// which makes the node active.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
-/// A slow disk needs this long to remove a large image, or to list thousands.
+/// The timeout of a call to the engine. A slow disk needs this long to remove a large image, or to
+/// list thousands.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The filter `{"event":["pull","push"]}`.
 const TRANSFERS: &str = "%7B%22event%22:[%22pull%22,%22push%22]%7D";
@@ -45,7 +47,8 @@ pub struct Images {
 }
 
 impl Images {
-    /// A missing or damaged file only means that more images stay.
+    /// Loads the record of images from `file`. A missing or damaged file only means that more
+    /// images are kept.
     pub fn new(engine: Engine, file: PathBuf) -> Images {
         let stored = std::fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok());
         Images { engine, file, record: Mutex::new(stored.unwrap_or_default()) }

@@ -62,7 +62,7 @@ impl Image {
     }
 }
 
-/// `REPOSITORY:TAG`, as the engine lists it.
+/// Normalizes an image name to `REPOSITORY:TAG`, as the engine lists it.
 fn tag(name: &str) -> Option<String> {
     let reference = ImageReference::parse(name)?;
     Some(format!("{}:{}", reference.repository(), reference.tag.unwrap_or("latest")))

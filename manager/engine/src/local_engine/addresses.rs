@@ -8,7 +8,7 @@ use skep_objects::encryption::is_public;
 
 use super::step::EngineInfo;
 
-/// Below the engine's data folder.
+/// The engine's swarm state file, relative to its data folder.
 pub const STATE_FILE: &str = "swarm/docker-state.json";
 
 #[derive(Default, Deserialize)]
@@ -18,7 +18,8 @@ struct StateFile {
     data_path_addr: String,
 }
 
-/// `None` if the engine is in no swarm, or its data folder cannot be read.
+/// Reads the engine's addresses from its state file. Returns `None` if the engine is in no swarm,
+/// or its data folder cannot be read.
 pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
     if engine.swarm.is_inactive() {
         return None;

@@ -6,9 +6,9 @@ use skep_host::spawn_blocking;
 
 use crate::published_ports::Dockerd;
 
-/// Exists in each network namespace once the kernel has IPVS.
+/// A file that exists in each network namespace once the kernel has IPVS.
 const IPVS_TABLE: &str = "/proc/net/ip_vs";
-/// Exists only if the kernel supports modules.
+/// A file that exists only if the kernel supports modules.
 const MODULES_DISABLED: &str = "/proc/sys/kernel/modules_disabled";
 /// The number of `CAP_SYS_MODULE`.
 const SYS_MODULE_BIT: u32 = 16;

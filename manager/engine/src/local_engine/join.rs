@@ -34,7 +34,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for an engine to join: it stops waiting for a manager after 20 s.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// `docker swarm join`, with the worker's token.
+/// Joins the engine to the swarm as a worker, like `docker swarm join`.
 pub async fn join(
     engine: &Engine,
     node: &Node,

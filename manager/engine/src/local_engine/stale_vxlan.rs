@@ -17,9 +17,10 @@ use tracing::warn;
 
 use crate::pace::Pace;
 
-/// Short, so that the interface is usually gone before a restarted engine needs its ID.
+/// The interval between checks. It is short, so that a stale interface is usually gone before a
+/// restarted engine needs its ID.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// An engine that exits makes the node active.
+/// The interval between checks on an idle node. An engine that exits makes the node active.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// An interface is stale if it is still there after this time. The engine moves one that it uses
 /// within milliseconds.

@@ -76,7 +76,8 @@ pub enum Step {
     Refuse,
 }
 
-/// `member` is the node id that the engine had in the swarm of the daemon.
+/// Decides the next step for the engine. `member` is the node ID that the engine had in the
+/// daemon's swarm.
 pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&str>) -> Step {
     let is_out = engine.is_inactive();
     match daemon.state() {
@@ -98,7 +99,8 @@ pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&st
     }
 }
 
-/// Node ids are random: who knows a manager by its id is in its swarm.
+/// Returns whether the engine and the daemon know a common manager. Node IDs are random, so that
+/// shows that they are in the same swarm.
 fn has_same_managers(daemon: &GetStatusResponse, engine: &EngineSwarm) -> bool {
     let is_known_to_daemon = |manager: &RemoteManager| {
         let id = &manager.node_id;

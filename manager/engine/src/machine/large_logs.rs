@@ -12,7 +12,7 @@ use skep_proto::skep::LargeLog;
 
 use crate::{containers::checked_id, socket_mounts::TASK_LABEL};
 
-/// Ten times what a rotated log keeps.
+/// The size from which a log counts as large: ten times what a rotated log keeps.
 const LARGE_BYTES_MIN: u64 = 1 << 30;
 const REPORTED_MAX: usize = 3;
 

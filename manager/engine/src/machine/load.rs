@@ -17,7 +17,8 @@ struct CpuTicks {
 }
 
 impl LoadMeter {
-    /// `None` the first time, and without `/proc`.
+    /// Reads the machine's load since the last call. Returns `None` on the first call, and without
+    /// `/proc`.
     pub fn read(&mut self) -> Option<MachineLoad> {
         let read = |path| fs::read_to_string(path).ok();
         self.parse(&read("/proc/stat")?, &read("/proc/meminfo")?)

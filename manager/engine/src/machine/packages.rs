@@ -11,7 +11,7 @@ use std::{
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use skep_objects::time::unix_seconds;
 
-/// Debian's and Ubuntu's packages create it.
+/// The file that Debian's and Ubuntu's packages create to request a reboot.
 const REBOOT_REQUIRED: &str = "run/reboot-required";
 /// The files that package managers lock while they install.
 const LOCKS: [(&str, &str); 3] = [
@@ -19,7 +19,8 @@ const LOCKS: [(&str, &str); 3] = [
     ("var/lib/dpkg/lock", "dpkg"),
     ("var/lib/rpm/.rpm.lock", "rpm"),
 ];
-/// logind has a file there for each inhibitor. Before systemd 257, it lets root ignore them.
+/// The folder in which logind has a file for each inhibitor. Before systemd 257, logind lets root
+/// ignore inhibitors.
 const INHIBITORS: &str = "run/systemd/inhibit";
 const NAME_LENGTH_MAX: usize = 60;
 

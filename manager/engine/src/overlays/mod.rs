@@ -29,7 +29,7 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(180);
 /// A target is reported once it has been unreachable for this long. An engine that has just started
 /// finds its peers sooner, and a node that has stopped leaves the plan sooner.
 const CONFIRM_DELAY: Duration = Duration::from_secs(50);
-/// More than the leader plans. Each probe has a thread.
+/// The maximum number of probes, each of which takes a thread. The leader plans fewer.
 const PROBES_MAX: usize = 32;
 
 /// Runs each plan once, and puts the result into the report. Safe to drop.
@@ -73,7 +73,8 @@ pub async fn run(
 struct Unreachable(HashMap<String, Instant>);
 
 impl Unreachable {
-    /// A small MTU needs no confirmation, because the search has tried many packets.
+    /// Keeps only the failures that have lasted long enough. A small MTU needs no such
+    /// confirmation, because the search for it has tried many packets.
     fn keep_confirmed(&mut self, failures: &mut Vec<OverlayFailure>, now: Instant) {
         let before = std::mem::take(&mut self.0);
         failures.retain(|failure| {
@@ -123,7 +124,7 @@ async fn check(engine: &Engine, probes: &OverlayProbes) -> OverlayReport {
     report
 }
 
-/// A result for each target; `None` if its probe could not be sent.
+/// Probes the targets, and returns a result for each. It is `None` if the probe could not be sent.
 async fn measure(engine: &Engine, probes: &OverlayProbes) -> Vec<Option<Reach>> {
     send_probes(engine, probes).await.unwrap_or_else(|error| {
         tracing::debug!(network = probes.network_id, %error, "cannot probe an overlay network");
@@ -146,7 +147,8 @@ async fn send_probes(engine: &Engine, probes: &OverlayProbes) -> io::Result<Vec<
     .await
 }
 
-/// An engine may advertise another address than the leader sees, so a complete list counts too.
+/// Returns whether the target is among the engine's peers. An engine may advertise a different
+/// address than the leader sees, so a complete peer list counts too.
 fn is_peer(peers: &[String], probes: &OverlayProbes, target: &OverlayTarget) -> bool {
     peers.contains(&target.machine_address) || peers.len() >= probes.members as usize
 }

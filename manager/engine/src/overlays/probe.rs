@@ -20,7 +20,7 @@ use skep_objects::node::GOSSIP_PORT;
 const CLOSED_PORT: u16 = GOSSIP_PORT;
 /// The headers of IPv4 and UDP.
 const HEADER_BYTES: u32 = 28;
-/// A packet that passes every path.
+/// The size of a packet that fits through every path.
 const SMALL_BYTES: u32 = 68;
 /// The largest IPv4 packet.
 const PACKET_BYTES_MAX: u32 = 65_535;
@@ -75,7 +75,8 @@ fn search(full: u32, mut send: impl FnMut(u32) -> io::Result<Reply>) -> io::Resu
     })
 }
 
-/// Each size has its own socket, so that a late answer cannot count for another one.
+/// Sends a probe packet of this size. Each size gets its own socket, so that a late reply cannot be
+/// credited to another size.
 fn send(from: Ipv4Addr, to: Ipv4Addr, packet_bytes: u32) -> io::Result<Reply> {
     let socket = UdpSocket::bind((from, 0))?;
     // Never fragment, whatever the kernel has learned about the path.

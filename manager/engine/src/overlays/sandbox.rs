@@ -12,7 +12,8 @@ use crate::local_engine::unit;
 /// The characters of a network's ID that are in the name of its namespace.
 const ID_CHARS: usize = 9;
 
-/// `None` if the engine has none, or the daemon cannot see it.
+/// Opens the namespace of the network's load balancer. Returns `None` if the engine has none, or
+/// the daemon cannot see it.
 pub async fn open(engine: &Engine, probes: &OverlayProbes) -> Option<File> {
     let name = if probes.is_ingress {
         "ingress_sbox".to_owned()

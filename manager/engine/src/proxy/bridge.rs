@@ -24,7 +24,7 @@ const IPV4_SUBNET: &str = "198.19.255.0/28";
 const IPV4_GATEWAY: &str = "198.19.255.1";
 const IPV6_SUBNET: &str = "2001:2:0:5ce9::/64";
 const MTU_OPTION: &str = "com.docker.network.driver.mtu";
-/// From this version on, the engine has rules for IPv6 in the firewall by default.
+/// The first engine version that writes IPv6 firewall rules by default.
 const ENGINE_MIN: u32 = 27;
 /// The engine needs about a second.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

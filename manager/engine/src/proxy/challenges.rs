@@ -24,7 +24,7 @@ impl Challenges {
         all.extend(open.into_iter().map(|(token, answer)| (token, (answer, now))));
     }
 
-    /// Never returns; safe to drop.
+    /// Serves the answers to HTTP challenges on `listener`. Never returns, and is safe to drop.
     pub async fn serve(self, listener: TcpListener) {
         let respond = move |request: Request| {
             let token = request.uri().path().strip_prefix(CHALLENGE_PATH);

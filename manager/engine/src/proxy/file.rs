@@ -78,8 +78,9 @@ impl ProxyFile {
         identity(mounted).is_none_or(|mounted| Some(mounted) == identity(&self.folder()))
     }
 
-    /// Before a restore, the state folder is renamed, and a running proxy keeps the folder in it.
-    /// This copies the file there. The folder cannot be moved back: Traefik would stop watching it.
+    /// Copies the file to the former state folder that a running proxy still has mounted, because a
+    /// restore has renamed that folder. The folder cannot be moved back, because Traefik would stop
+    /// watching it.
     pub fn copy_to_former(&self, mounted: &Path) -> io::Result<()> {
         let Some((parent, wanted)) = self.state_dir.parent().zip(identity(mounted)) else {
             return Ok(());

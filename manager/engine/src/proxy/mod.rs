@@ -40,7 +40,7 @@ use crate::{containers::checked_id, local_engine::unit, net_namespace, published
 
 /// The most certificates that a swarm can have, with large keys.
 const FILE_BYTES_MAX: usize = 64 << 20;
-/// Tasks are on the local network.
+/// The timeout for a probe of a task. It is short, because tasks are on the local network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The leader repeats its command every few seconds while the node has a proxy.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -179,7 +179,7 @@ impl Proxy {
         self.check_through(&checked_container_id, ports).await
     }
 
-    /// A failure is reported, and delays no route.
+    /// Connects the proxy containers to the bridge. A failure is reported, and delays no route.
     async fn connect_bridge(&self, state: &mut State, ids: &[String]) {
         let last = state.bridged.as_ref();
         if last.is_some_and(|(known, at)| known == ids && at.elapsed() < BRIDGE_INTERVAL) {
@@ -209,8 +209,8 @@ impl Proxy {
         Ok(())
     }
 
-    /// A port of the host could be closed to containers by its firewall, so the daemon listens on
-    /// the container's own loopback address.
+    /// Starts listening on the loopback address inside the proxy's container. The host's firewall
+    /// could block containers from a port on the host.
     async fn listen(&self, id: &str) -> Result<AbortOnDropHandle<()>, Status> {
         let container = self.container(id).await?;
         let path = mounted(&container);
@@ -252,8 +252,9 @@ impl Proxy {
         Ok(container)
     }
 
-    /// After a reboot, the proxy is stopped, and a stock or older leader would not send the file
-    /// again. So stopped containers count too, until a leader has sent a command.
+    /// Returns whether this machine has no proxy container. Stopped containers count until a leader
+    /// has sent a command: after a reboot the proxy is stopped, and a stock or older leader would
+    /// not send the file again.
     async fn is_unused(&self, state: &State) -> bool {
         let path = format!("/containers/json?all={}", state.last_command_at.is_none());
         matches!(self.ask(&path).await, Ok(Value::Array(listed)) if !listed.iter().any(is_proxy))

@@ -49,7 +49,7 @@ impl Dockerd {
         format!("/proc/{}", self.pid).into()
     }
 
-    /// `None` if they cannot be read.
+    /// Returns the engine's options, or `None` if they cannot be read.
     pub fn options(self) -> Option<Options> {
         self.read(Options::parse)
     }

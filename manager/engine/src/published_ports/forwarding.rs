@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs};
 
-/// Writing it sets all interfaces. The kernel itself reads only the setting of the interface on
-/// which a packet arrives.
+/// The sysctl that sets IP forwarding for all interfaces. The kernel itself reads only the setting
+/// of the interface on which a packet arrives.
 pub const GLOBAL_SYSCTL: &str = "net.ipv4.ip_forward";
 const FOLDER: &str = "/proc/sys/net/ipv4/conf";
 

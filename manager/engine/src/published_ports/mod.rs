@@ -24,10 +24,10 @@ pub use self::{
 };
 use self::{forwarding::Forwarding, interfaces::Routes, obstacle::Machine, rules::Rules};
 
-/// Each check runs `iptables-save` once, which takes a few milliseconds.
+/// The interval between checks. Each runs `iptables-save` once, which takes a few milliseconds.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// An obstacle is reported if the next check finds it too. An engine that starts, or a firewall
-/// that reloads, replaces its rules in less time.
+/// The delay before the second check that confirms an obstacle. A starting engine or a reloading
+/// firewall replaces its rules in less time.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(8);
 
 /// Keeps the obstacle in the node's report current. Never returns; safe to drop.
@@ -50,7 +50,8 @@ pub async fn run(report: watch::Sender<NodeReport>) {
     }
 }
 
-/// Blocks. `None` also if the engine's options or the machine's interfaces cannot be read.
+/// Finds what blocks the published ports, using blocking I/O. Also returns `None` if the engine's
+/// options or the machine's interfaces cannot be read.
 fn find_obstacle(dockerd: Dockerd) -> Option<PortObstacle> {
     let routes = Routes::read();
     let machine = Machine {

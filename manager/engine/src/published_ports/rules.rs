@@ -35,8 +35,9 @@ pub struct Connection<'a> {
 }
 
 impl Rules {
-    /// `None` if the program is missing, or may not show all rules. The legacy backend needs
-    /// `CAP_NET_RAW`, which the systemd unit does not allow. Blocks.
+    /// Reads the rules with `iptables-save`, and blocks meanwhile. Returns `None` if the program is
+    /// missing, or may not show all rules. The legacy backend needs `CAP_NET_RAW`, which the
+    /// systemd unit does not allow.
     pub fn read() -> Option<Rules> {
         let output = Command::new("iptables-save").output().ok()?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -149,7 +150,8 @@ impl Rule {
     }
 }
 
-/// A name that ends with `+` is a prefix.
+/// Returns whether a rule's interface name matches `interface`. A name that ends with `+` is a
+/// prefix.
 fn names_interface(name: &str, interface: &str) -> bool {
     name.strip_suffix('+').map_or(name == interface, |prefix| interface.starts_with(prefix))
 }

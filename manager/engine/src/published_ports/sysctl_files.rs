@@ -8,7 +8,8 @@ use std::{
 
 use super::forwarding::GLOBAL_SYSCTL;
 
-/// A file hides those with its name in later folders.
+/// The folders of sysctl configuration files. A file hides those with the same name in later
+/// folders.
 const FOLDERS: [&str; 4] =
     ["etc/sysctl.d", "run/sysctl.d", "usr/local/lib/sysctl.d", "usr/lib/sysctl.d"];
 const LAST_FILE: &str = "etc/sysctl.conf";

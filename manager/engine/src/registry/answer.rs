@@ -117,7 +117,8 @@ fn token(headers: &HeaderMap) -> Option<String> {
     Some(password.to_owned())
 }
 
-/// `bytes=FIRST-` or `bytes=FIRST-LAST`. Other forms get the whole blob, which HTTP allows.
+/// Parses a `Range` header of the form `bytes=FIRST-` or `bytes=FIRST-LAST`. Other forms get the
+/// whole blob, which HTTP allows.
 fn range(headers: &HeaderMap) -> Option<Range<u64>> {
     let text = headers.get(header::RANGE)?.to_str().ok()?.strip_prefix("bytes=")?;
     let (first, last) = text.split_once('-')?;

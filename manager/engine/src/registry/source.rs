@@ -26,7 +26,8 @@ use tonic::{Code, Request, Status};
 /// also has to read the content before a requested offset.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A manager may be restarting, or fetching the blob itself. A failed pull would fail an update.
+/// How long a download is retried while no manager serves the blob. A manager may be restarting, or
+/// fetching the blob itself, and a failed pull would fail an update.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The maximum number of times that the download of one blob is resumed.

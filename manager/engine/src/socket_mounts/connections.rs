@@ -43,7 +43,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(300);
 const POLLING_TIMEOUT: Duration = Duration::from_secs(45);
 /// The duplicate keeps a connection open for up to this long after the container has closed it.
 const CLOSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Enough for the head of a refusal and the start of its message.
+/// The number of bytes to peek at in a response. This is enough for the head of a refusal and the
+/// start of its message.
 const PEEK_BYTES: usize = 1024;
 
 /// The time of the first request on each open connection of a container. Cheap to clone.
@@ -198,7 +199,8 @@ async fn until_quiet(requests: &pipe::Sender, pause: Duration) -> io::Result<()>
     Ok(())
 }
 
-/// A socket reports that it is writable each time its peer has read data.
+/// Waits until the peer reads another request. A socket reports that it is writable each time its
+/// peer has read data.
 async fn next_request(requests: &pipe::Sender) -> io::Result<()> {
     if requests.ready(Interest::WRITABLE).await?.is_write_closed() {
         return Err(io::ErrorKind::BrokenPipe.into());

@@ -124,7 +124,8 @@ fn enter(process: &Process) -> Result<(), Obstacle> {
         .map_err(|error| failed(error.into()))
 }
 
-/// A path to an open file, for system calls that take no descriptor. Valid after [`enter`].
+/// Returns a path to an open file, for system calls that take no descriptor. It is valid after
+/// [`enter`].
 fn path_of(file: &impl AsRawFd) -> String {
     format!("fd/{}", file.as_raw_fd())
 }

@@ -37,15 +37,17 @@ use crate::{local_engine::unit, pace};
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
-/// Longer than the minute between the reports for notifications, each of which makes a pass.
+/// The maximum interval between passes. It is longer than the minute between the reports for
+/// notifications, each of which makes a pass.
 const INTERVAL_MAX: Duration = Duration::from_secs(90);
 /// The longest interval while no container mounts a socket. Only a start can change that.
 const UNUSED_INTERVAL_MAX: Duration = Duration::from_secs(600);
-/// Limits the passes while many containers start.
+/// The delay before a pass, which limits their rate while many containers start.
 const PASS_DELAY: Duration = Duration::from_millis(100);
 /// Delay before subscribing to the engine's events again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
-/// An engine that does not answer must not delay the shutdown for long.
+/// The timeout of the pass at shutdown, so that an unresponsive engine does not delay the shutdown
+/// for long.
 const LAST_PASS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps the right socket in the engine's containers until `shutdown`.

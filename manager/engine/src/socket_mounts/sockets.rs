@@ -20,14 +20,14 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Whose socket a file is.
+    /// Returns the side whose socket this file is, if any.
     pub(super) fn side_of(&self, file: &Metadata) -> Option<Side> {
         let is_it =
             |path: &Path| path.metadata().is_ok_and(|metadata| is_same_file(&metadata, file));
         self.all().find(|(_, path)| is_it(path)).map(|(side, _)| side)
     }
 
-    /// Whose socket the source of a mount is.
+    /// Returns the side whose socket the source of a mount is, if any.
     pub(super) fn side_at(&self, source: &Path) -> Option<Side> {
         // Other sources are not opened: they may be on a network file system that hangs.
         let is_candidate = source.extension().is_some_and(|extension| extension == "sock")

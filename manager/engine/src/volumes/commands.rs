@@ -294,7 +294,8 @@ impl Volumes {
             .await
     }
 
-    /// Swarm keeps the containers of old tasks, and they would prevent the removal.
+    /// Removes the stopped task containers that mount the volume. Swarm keeps them, and they would
+    /// prevent the volume's removal.
     async fn remove_containers(&self, name: &str) -> Done {
         let containers = self.docker.containers(name).await?;
         if let Some(container) =

@@ -68,7 +68,8 @@ impl Volumes {
 }
 
 impl Destination {
-    /// After a failed move of the data, the transfer cannot be committed any more.
+    /// Moves the incoming data into the volume. If that fails, the transfer can no longer be
+    /// committed.
     fn fill(&self, incoming: &mut Incoming) -> io::Result<()> {
         match std::mem::take(incoming) {
             Incoming::None | Incoming::Dump(_) | Incoming::Staged(_) => {
@@ -109,7 +110,7 @@ impl Destination {
     }
 }
 
-/// A manager does not retry after this code.
+/// Returns the error for a lost transfer, with a status code that a manager does not retry.
 pub fn lost_for_good() -> Status {
     Status::failed_precondition(lost().message())
 }

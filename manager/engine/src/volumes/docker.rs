@@ -24,7 +24,7 @@ use tonic::Status;
 use super::streams::blocking;
 use crate::socket_mounts::TASK_LABEL;
 
-/// A slow disk needs this long to remove millions of files.
+/// The timeout of a call to the engine. A slow disk needs this long to remove millions of files.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub type Labels = BTreeMap<String, String>;
@@ -127,7 +127,7 @@ impl Docker {
         .await
     }
 
-    /// All containers that mount the volume, or can write into the host path.
+    /// Returns all containers that mount the volume, or that can write into the host path.
     pub async fn containers(&self, name: &str) -> Result<Vec<Container>, Status> {
         let Some(path) = data_names::path(name).map(Path::to_owned) else {
             return self.containers_with(&json!({ "volume": [name] })).await;
@@ -248,7 +248,7 @@ impl Docker {
     }
 }
 
-/// A new name for one of Skep's own volumes.
+/// Generates a random name for one of Skep's own volumes.
 pub fn generate_name(prefix: &str) -> String {
     format!("{prefix}{:016x}", rand::random::<u64>())
 }

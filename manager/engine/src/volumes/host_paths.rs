@@ -49,7 +49,8 @@ impl Volumes {
         self.on_host(move || paths.iter().try_for_each(|path| create(Path::new(path)))).await
     }
 
-    /// In a container, this process would answer about files that the engine does not mount.
+    /// Runs `work` only if this process sees the same files as the engine. In a container, it would
+    /// report on files that the engine does not mount.
     pub(super) async fn on_host<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -31,7 +31,8 @@ pub(super) struct Inventory {
 }
 
 impl Volumes {
-    /// Never returns; safe to drop.
+    /// Keeps the report on volumes up to date, and watches the free space. Never returns, and is
+    /// safe to drop.
     pub async fn observe(&self, pace: &Pace) {
         if self.report.borrow().access() == ContainerAccess::None {
             return std::future::pending().await;

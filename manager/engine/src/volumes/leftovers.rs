@@ -50,7 +50,8 @@ impl Volumes {
     }
 }
 
-/// Each line begins with an address in hexadecimal digits. The public ones are in 2000::/3.
+/// Returns whether the kernel's list of IPv6 addresses has a public one, in 2000::/3. Each line
+/// begins with an address in hexadecimal digits.
 fn has_public_address(addresses: &str) -> bool {
     addresses.lines().any(|line| line.starts_with(['2', '3']))
 }

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::{Volumes, streams::blocking};
 
 const FILE_NAME: &str = "skep-identity";
-/// A mark has about 80 bytes.
+/// The maximum number of bytes to read from a mark file. A mark has about 80.
 const BYTES_MAX: u64 = 1_024;
 
 /// Makes the comparison and the write of a mark one step.

@@ -186,14 +186,15 @@ impl Staged {
         incomplete.forget(&self.path)
     }
 
-    /// A name beside the path, for data that this restore leaves to the operator.
+    /// Returns a sibling of the path, for data that this restore leaves to the operator.
     fn beside(&self, word: &str, transfer_id: u64) -> PathBuf {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".{word}-{:08x}", transfer_id >> 32));
         name.into()
     }
 
-    /// After a failure the hidden folder stays, so that the path does not look complete.
+    /// Moves the restored files into an empty mount point. After a failure the hidden folder stays,
+    /// so that the path does not look complete.
     fn fill_mount_point(&mut self, data: &Path, incomplete: &IncompletePaths) -> io::Result<()> {
         if !is_empty(&self.path)? {
             return Err(io::Error::other(format!(

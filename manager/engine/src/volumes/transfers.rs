@@ -24,7 +24,7 @@ const TEMPORARY_PREFIX: &str = "skep-transfer-";
 /// Transfers are dropped when no command has come for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// A spare copy outlasts one hourly run that is skipped.
+/// How long an unused spare copy is kept. It outlasts one skipped hourly run.
 const SPARE_TIMEOUT: Duration = Duration::from_secs(130 * 60);
 /// A copy is made anew after this time, so that damage to it cannot stay in the backups.
 const COPY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);

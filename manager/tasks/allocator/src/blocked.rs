@@ -33,7 +33,7 @@ pub(super) struct BlockedItems {
 }
 
 impl BlockedItems {
-    /// One commit freed these.
+    /// Records the conditions that one commit has triggered by freeing resources.
     pub fn freed(&mut self, mut freed: BTreeSet<WakeCondition>) {
         if freed.is_empty() {
             return;
@@ -65,13 +65,13 @@ impl BlockedItems {
         }
     }
 
-    /// No item is being processed.
+    /// Forgets when conditions last occurred. Call this when no item is being processed.
     pub fn idle(&mut self) {
         self.freed_at.clear();
     }
 
-    /// An item was processed, from this generation on. It is blocked until one of these conditions
-    /// occurs; done if there are none.
+    /// Records that an item was processed, starting at generation `since`. It stays blocked until
+    /// one of `conditions` occurs, and is done if there are none.
     pub fn finished(&mut self, item: Item, conditions: Vec<WakeCondition>, since: Generation) {
         self.remove(&item);
         if let Some(condition) = self.woken.remove(&item)

@@ -345,7 +345,7 @@ impl Allocations {
         self.removed_networks.contains_key(network) || self.ipam.subnets(network).next().is_none()
     }
 
-    /// One address less is in use in the network.
+    /// Counts down a removed network's task addresses, and drops the network after the last one.
     fn address_released(&mut self, network: NetworkId) {
         let Some(tasks) = self.removed_networks.get_mut(&network) else { return };
         *tasks = tasks.saturating_sub(1);
@@ -385,7 +385,7 @@ pub(super) fn addresses(
     })
 }
 
-/// An address with or without the length of its subnet's prefix.
+/// Parses an address with or without a prefix length.
 pub fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpNet>().map(|net| net.addr()).or_else(|_| text.parse()).ok()
 }
@@ -410,7 +410,7 @@ fn vxlan_ids(network: &Network) -> impl Iterator<Item = u32> + '_ {
     listed.into_iter().flat_map(|list| list.split(',')).filter_map(|id| id.trim().parse().ok())
 }
 
-/// An address became free.
+/// Adds the wake conditions for an address that has become free.
 pub(super) fn add_freed_address(
     network: NetworkId,
     address: IpAddr,

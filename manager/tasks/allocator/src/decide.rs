@@ -16,7 +16,7 @@ use super::BlockReason;
 
 /// Status message of a task that has everything it needs, as in SwarmKit.
 pub const PENDING_MESSAGE: &str = "pending task scheduling";
-/// A new task that may be scheduled, with these networks and the endpoint of its service.
+/// Returns the task in the state `Pending`, with these networks and the endpoint of its service.
 pub(super) fn pending(
     task: &Task,
     service: Option<&Service>,
@@ -36,8 +36,8 @@ pub(super) fn pending(
     Task { networks, status: Some(status), ..task }
 }
 
-/// A task of an earlier spec keeps its ports if it can. With those of the service, it no longer
-/// matches the version of its spec.
+/// Gives the task its service's endpoint. A task of an earlier spec keeps its own ports if it can.
+/// If it gets the service's ports, it no longer matches its spec version.
 fn set_endpoint(task: &mut Task, service: &Service) {
     let asked = std::mem::replace(&mut task.endpoint, service.endpoint.clone());
     if task.spec_version == service.spec_version {

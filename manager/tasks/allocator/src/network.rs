@@ -234,7 +234,7 @@ pub fn engine_load_balancer_address(config: &IpamConfig) -> Option<IpAddr> {
     )
 }
 
-/// One for each subnet. Those that the network has, or asks for, come first.
+/// Allocates one VXLAN ID for each subnet. IDs that the network has or asks for come first.
 fn vxlan_ids(
     allocations: &mut Allocations,
     id: NetworkId,

@@ -22,8 +22,9 @@ const RELEASED_OPTION: &str = "skep.released";
 /// The interval at which released addresses age. A leader that stalls misses ticks, so that time
 /// does not count.
 pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(5);
-/// An address is freed after 30 to 35 s. An engine that has not heard its manager for half as long
-/// starts a new session, in which it gets its addresses before its tasks.
+/// The number of ticks until a released address is freed, which takes 30 to 35 s. An engine that
+/// has not heard from its manager for half as long starts a new session, in which it gets its
+/// addresses before its tasks.
 const TICKS_UNTIL_FREE: u32 = 7;
 
 /// Returns whether a node has this attachment only to keep its address reserved.

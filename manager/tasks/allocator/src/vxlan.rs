@@ -115,7 +115,7 @@ impl VxlanIds {
         self.held.get(&id).copied()
     }
 
-    /// All that is held, by id.
+    /// Returns all allocated VXLAN IDs with their networks, in order.
     pub fn held(&self) -> impl Iterator<Item = (u32, NetworkId)> + '_ {
         self.held.iter().map(|(id, network)| (*id, *network))
     }

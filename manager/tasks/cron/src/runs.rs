@@ -27,11 +27,12 @@ use crate::policy::Policy;
 /// Entries in the history of a job.
 const RUNS_MAX: usize = 20;
 
-/// Errors come from workers.
+/// The maximum length of a stored error. Errors come from workers, and can be long.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// A handled time that is further in the future comes from a wrong clock, and must not silence the
-/// job. After a smaller correction, the job waits so that no due time runs twice.
+/// How far in the future the last handled due time may be. A later one comes from a wrong clock,
+/// and must not silence the job. After a smaller correction, the job waits so that no due time runs
+/// twice.
 const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 
 /// The time of a job's next check.
@@ -145,7 +146,8 @@ impl Job {
         self.record.handled_until.unwrap_or_default().seconds
     }
 
-    /// A new or resumed schedule applies from the change of the service on.
+    /// Updates the record after a change of the schedule. A new or resumed schedule applies from
+    /// the time at which the service changed.
     fn follow_schedule(&mut self) {
         let schedule =
             if self.policy.is_suspended { String::new() } else { self.policy.schedule.to_string() };

@@ -10,7 +10,7 @@ use skep_objects::quote::shown;
 
 use crate::expression::{self, FORM};
 
-/// Longer than any expression that lists each value of each field.
+/// The maximum length of a cron expression. This is enough to list every value of every field.
 const EXPRESSION_CHARS_MAX: usize = 1000;
 
 /// A time from which each valid expression has a next one: the beginning of 2024.
@@ -146,7 +146,7 @@ impl Schedule {
         last
     }
 
-    /// A time as the clocks of the schedule's time zone show it.
+    /// Formats a time in the schedule's time zone.
     pub fn local_time(&self, time: i64) -> String {
         let time = Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
         time.to_zoned(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()

@@ -119,7 +119,7 @@ impl AssignmentQueue {
         });
     }
 
-    /// Anything may have changed.
+    /// Records that anything may have changed.
     pub fn everything(&self) {
         self.change(|dirty| *dirty = Dirty { everything: true, ..Dirty::default() });
     }

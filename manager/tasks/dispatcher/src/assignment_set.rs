@@ -82,7 +82,7 @@ impl AssignmentSet {
         AssignmentSet { number: messages, ..self }
     }
 
-    /// Everything, as the first message of a stream.
+    /// Builds the complete set of assignments, which is the first message of a stream.
     pub fn complete(&mut self, tables: &Tables) -> AssignmentsMessage {
         let mut changes = Changes { is_first_message: true, ..Changes::default() };
         for task in tables.find::<Task>(By::Node(self.node)) {

@@ -105,7 +105,8 @@ impl AssignmentStream {
         Ok((self.leadership.store.view(), Dirty::default()))
     }
 
-    /// A complete set replaces the node's secrets, so it should have those of the starting tasks.
+    /// Waits for secret drivers, up to a timeout. A complete set replaces the node's secrets, so it
+    /// should include those of the starting tasks.
     async fn wait_for_driver_secrets(&mut self) -> Result<(), Status> {
         let latest = self.leadership.now() + DRIVER_SECRETS_TIMEOUT;
         while self.request_driver_secrets() > 0 && self.leadership.now() < latest {

@@ -25,7 +25,8 @@ const PER_MINUTE_MIN: f64 = 1.0;
 /// The threshold for assuming a backlog. If this many nodes are silent and as many have just
 /// reconnected, the silent ones are probably queued behind them.
 const RECONNECTING_MIN: usize = 30;
-/// Timeout for waiting for them, because some nodes may reconnect all the time.
+/// How long to wait for silent nodes that are queued behind reconnecting ones. It is limited,
+/// because some nodes may reconnect all the time.
 const RECONNECTING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// How many of the nodes that run tasks are silent.

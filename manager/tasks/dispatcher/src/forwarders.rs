@@ -19,7 +19,7 @@ use super::{
 /// The grace of such nodes, in heartbeat periods after a heartbeat is missing.
 const GRACE_PERIODS: u32 = 9;
 
-/// Never returns.
+/// Tracks which of the managers that forward sessions are unreachable. Never returns.
 pub(super) async fn run(leadership: &Leadership) {
     // Until when each manager counts as unreliable.
     let mut unreliable: HashMap<String, Duration> = HashMap::new();

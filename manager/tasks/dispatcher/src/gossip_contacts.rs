@@ -25,11 +25,14 @@ use super::{
     timing::MANAGER_WEIGHT,
 };
 
-/// An engine dials them one after the other, before it starts tasks.
+/// The maximum number of gossip contacts. An engine dials them one after the other before it starts
+/// tasks.
 const CONTACTS_MAX: usize = 4;
-/// A firewall that drops the probe must not delay the session for long.
+/// The timeout for a probe of the gossip port. A firewall that drops the probe must not delay the
+/// session for long.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// An engine opens its port right after it has read the list.
+/// How long to wait for an engine to open its gossip port, which it does right after reading the
+/// list.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -41,7 +44,7 @@ pub struct Contacts {
 }
 
 impl Contacts {
-    /// `None` if the node needs none, or there are none.
+    /// Returns the gossip contacts for a node, or `None` if it needs none or there are none.
     pub async fn for_node(leadership: &Leadership, id: NodeId) -> Option<Contacts> {
         let newcomer = engine_ip(leadership.store.view().get::<Node>(&id)?)?;
         if has_manager_to_dial(leadership, &leadership.store.view(), id)
@@ -72,7 +75,8 @@ impl Contacts {
     }
 }
 
-/// A manager without a paired engine answers at the gossip port itself.
+/// Returns whether the new node can join the gossip through a manager. A manager without a paired
+/// engine answers at the gossip port itself.
 fn has_manager_to_dial(leadership: &Leadership, tables: &Tables, newcomer: NodeId) -> bool {
     let info = leadership.cluster_info.borrow().clone();
     info.managers.is_empty()

@@ -22,7 +22,8 @@ use tonic::Status;
 
 use super::{node_state::NodeChange, sessions::Session};
 
-/// A heartbeat that comes earlier may have been sent before the keys arrived.
+/// How long after sending keys a heartbeat confirms them. An earlier heartbeat may have been sent
+/// before the keys arrived.
 const DELIVERY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the network keys of a rotation step, in the form that a session message carries.

@@ -117,7 +117,7 @@ struct Inner {
 }
 
 impl DispatcherService {
-    /// A dispatcher that is stopped until [`run`] runs.
+    /// Creates a dispatcher, which stays stopped until [`run`] is called.
     pub fn new(config: DispatcherConfig) -> DispatcherService {
         let leadership = ArcSwapOption::empty();
         let (began, next_seed) = (Notify::new(), AtomicU64::new(config.seed));
@@ -134,8 +134,8 @@ impl DispatcherService {
         self.inner.leadership.load().as_ref().map_or(0, |leadership| leadership.sessions.len())
     }
 
-    /// While another swarm has this one's ID, nodes that are not ready here are refused: they work
-    /// for that one.
+    /// Sets whether another swarm has this swarm's ID. While one does, nodes that are not ready
+    /// here are refused, because they work for the other swarm.
     pub fn set_duplicate_swarm(&self, has_duplicate_swarm: bool) {
         if let Ok(leadership) = self.leadership() {
             leadership.has_duplicate_swarm.store(has_duplicate_swarm, Ordering::Relaxed);

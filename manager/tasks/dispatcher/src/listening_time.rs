@@ -23,7 +23,7 @@ pub struct ListeningTime {
 }
 
 impl ListeningTime {
-    /// Now.
+    /// Returns the listening time so far.
     pub fn now(&self) -> Duration {
         Duration::from_millis(self.ms.load(Ordering::Relaxed))
     }

@@ -48,7 +48,8 @@ pub struct HeartbeatDeadline {
 }
 
 impl HeartbeatDeadline {
-    /// A session whose next heartbeat is missing at `overdue`, and which is lost at `deadline`.
+    /// Creates the deadline of a session whose next heartbeat is overdue at `overdue`, and which is
+    /// lost at `deadline`.
     pub fn until(overdue: Duration, deadline: Duration) -> Arc<HeartbeatDeadline> {
         let heartbeat = HeartbeatDeadline::default();
         heartbeat.extend(overdue, deadline);
@@ -234,8 +235,8 @@ impl Liveness {
         self.nodes.remove(node);
     }
 
-    /// No deadline expires before `until`, so that nodes that lost their sessions have time to
-    /// reconnect.
+    /// Postpones all deadlines to at least `until`, so that nodes that lost their sessions have
+    /// time to reconnect.
     pub fn extend_deadlines(&mut self, until: Duration) {
         self.extended_until = self.extended_until.max(until);
     }

@@ -52,8 +52,8 @@ impl MessageRate {
         &self.waiting
     }
 
-    /// Until when to gather a node's changes: as long as it takes to send all waiting nodes a
-    /// message. Ask again then, because there may be more by that time.
+    /// Returns until when to collect a node's changes: for as long as it takes to send a message to
+    /// all waiting nodes. Call this again at that time, because more nodes may be waiting by then.
     pub fn gather_until(&self, first_change: Duration, last_message: Duration) -> Duration {
         let others = self.waiting.count().saturating_sub(1);
         let begins_burst = others < BURST_MESSAGES as usize
@@ -70,8 +70,9 @@ impl MessageRate {
         self.assignments.lock().add(tasks, sessions, now);
     }
 
-    /// Until when a node's new tasks wait for more of them. In a large start, the scheduler needs
-    /// longer than the gathering time, and each node would get several messages. Ask again then.
+    /// Returns until when a node's new tasks wait for more of them. In a large start, the scheduler
+    /// needs longer than the gathering time, and each node would get several messages. Call this
+    /// again at that time.
     pub fn await_scheduler_until(&self, first_change: Duration) -> Duration {
         let assignments = self.assignments.lock();
         // A scheduler that is slower than the messages never lets many nodes wait.
@@ -95,17 +96,17 @@ impl MessageRate {
 pub(super) struct WaitingQueues(Arc<AtomicUsize>);
 
 impl WaitingQueues {
-    /// A queue has its first change.
+    /// Counts a queue that has received its first change.
     pub fn add(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A queue is empty again, or gone.
+    /// Stops counting a queue that is empty again, or was dropped.
     pub fn remove(&self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Their number.
+    /// Returns the number of queues with waiting changes.
     pub fn count(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

@@ -16,9 +16,10 @@ use super::{
     timing::{RECONNECT_TIMEOUT, UNKNOWN_GRACE_PERIODS},
 };
 
-/// Enough for 20 attempts of an engine, even if each one times out.
+/// How long engines get to search for a manager. This is enough for 20 attempts, even if each one
+/// times out.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(180);
-/// Several probes fit into each extension.
+/// The interval between probes. Several fit into each extension of the deadlines.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Extends the deadlines of the engines that have not registered, while their gossip ports answer.

@@ -40,8 +40,8 @@ struct SessionStream {
     key_step: Option<Vec<NetworkKeyId>>,
 }
 
-/// A session's messages: one at once, and one whenever the node object, the managers, the keys or
-/// the root changed; at last the reason why it ended.
+/// Streams a session's messages: one at once, and one whenever the node object, the managers, the
+/// keys or the root CA change. The stream ends with the reason why the session ended.
 pub(super) fn session(
     leadership: Arc<Leadership>,
     session: Arc<Session>,

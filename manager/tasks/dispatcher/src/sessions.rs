@@ -91,7 +91,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// A new session, not registered yet.
+    /// Creates a session that is not registered yet.
     pub fn new(
         node: NodeId,
         id: SessionId,
@@ -256,21 +256,21 @@ impl Sessions {
         }
     }
 
-    /// One of the node's tasks has a new state, or was deleted.
+    /// Notifies the node's session that one of its tasks has a new state, or was deleted.
     pub fn task_progressed(&self, node: &NodeId, id: TaskId, stored: Option<&Task>) {
         if let Some(session) = self.by_node.get(node) {
             session.touch(|queue| queue.task_progressed(id, stored));
         }
     }
 
-    /// A volume of the node has changed.
+    /// Notifies the node's session that one of its volumes has changed.
     pub fn volume_changed(&self, node: &NodeId, volume: VolumeId) {
         if let Some(session) = self.by_node.get(node) {
             session.touch(|queue| queue.volume(volume));
         }
     }
 
-    /// Anything may have changed.
+    /// Notifies all sessions that anything may have changed.
     pub fn everything_changed(&self) {
         for session in &self.by_node {
             session.signal.send_modify(|signal| signal.node += 1);

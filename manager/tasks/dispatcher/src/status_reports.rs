@@ -112,8 +112,9 @@ fn take_some(from: &mut HashMap<TaskId, TaskStatus>, most: usize) -> Vec<(TaskId
     some.into_iter().filter_map(|task| from.remove_entry(&task)).collect()
 }
 
-/// A worker that has lost its tasks reports them as failed, also one whose completion is just being
-/// written. Its job must not run again.
+/// Returns whether `new` would overwrite a completion, which must not happen because the job would
+/// run again. A worker that has lost its tasks reports them all as failed, even one whose
+/// completion is being written.
 fn undoes_completion(old: &TaskStatus, new: &TaskStatus) -> bool {
     old.state() == TaskState::Complete && new.state() != TaskState::Complete
 }

@@ -9,7 +9,7 @@ use super::timing::time_for;
 
 /// The sustained rate of registrations that does not count as a storm.
 const NORMAL_PER_SECOND: u32 = 100;
-/// This many registrations above that rate begin a storm.
+/// The number of registrations above the normal rate that begins a storm.
 const EXCESS_MAX: usize = 500;
 /// A storm ends at most this long after its last registration.
 const COOLDOWN: Duration = Duration::from_millis(500);

@@ -45,9 +45,9 @@ pub const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 /// back by then, and each of those costs no write. The grace period still starts with the
 /// leadership. More nodes take longer.
 pub const UNKNOWN_RECORD_DELAY: Duration = Duration::from_secs(2);
-/// A node may register this often …
+/// The maximum number of registrations of one node within `REGISTRATION_WINDOW`.
 pub const REGISTRATIONS_MAX: u32 = 3;
-/// … within this time.
+/// The window in which a node's registrations count towards `REGISTRATIONS_MAX`.
 pub const REGISTRATION_WINDOW: Duration = Duration::from_secs(8);
 /// How long a node is down before its tasks are orphaned.
 pub const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);

@@ -16,9 +16,10 @@ use skep_proto::{
 };
 use tokio::sync::Semaphore;
 
-/// Two cores handle their reports within a second.
+/// The maximum number of nodes that have not answered their assignments. Two cores handle this many
+/// reports within a second.
 pub const UNANSWERED_MAX: usize = 1_000;
-/// A node that has not reported after this time no longer counts. It may be frozen.
+/// How long a node that has not reported counts as unanswered. After that it may be frozen.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module. All times are of the same clock.
@@ -101,7 +102,7 @@ mod tests {
 
     use super::*;
 
-    /// Such as all those that pass through a frozen follower.
+    /// Streams can stop while they wait, for example all those that pass through a frozen follower.
     #[test]
     fn streams_that_stop_while_they_wait_do_not_block_the_others() {
         let unanswered = Unanswered::default();

@@ -34,7 +34,7 @@ pub fn order(tables: &Tables, volume: &Volume, node: &NodeId) -> Option<Order> {
     }
 }
 
-/// An engine needs all fields, also to unmount.
+/// Builds the assignment of a volume to a node. An engine needs all fields, even to unmount.
 pub fn assignment(volume: &Volume, node: &NodeId) -> VolumeAssignment {
     let spec = volume.spec.clone().unwrap_or_default();
     let info = volume.volume_info.clone().unwrap_or_default();

@@ -284,7 +284,7 @@ fn first_batch(tx: &Tx, mut changes: Vec<Change>) -> (Vec<Change>, bool) {
     (changes, more)
 }
 
-/// A task that no worker has yet is deleted at once.
+/// Returns the change that removes a task. A task that is not assigned yet is deleted at once.
 fn removal(task: &Task, id: TaskId) -> Change {
     if state(task) < TaskState::Assigned as i32 {
         Change::Delete(id)

@@ -157,8 +157,8 @@ impl ReconcileState {
         }
     }
 
-    /// A step of a move or an update knows only its own part. Whether the whole slot is at rest
-    /// takes a reconciliation.
+    /// Records the outcome of one step of a move or an update. A step knows only its own part, so
+    /// it takes a reconciliation to tell whether the whole slot has settled.
     fn record_step(&mut self, at: SlotId, outcome: &ActionOutcome) {
         self.record_slot(at, outcome);
         self.touched.extend((!outcome.in_progress && self.in_progress.contains(&at)).then_some(at));

@@ -59,7 +59,7 @@ impl JobProgress {
         self.set(slot, mark(tasks));
     }
 
-    /// A slot was handed out.
+    /// Marks a slot as in progress.
     fn begin(&mut self, slot: usize) {
         self.set(slot as u64, CompletionState::InProgress);
     }

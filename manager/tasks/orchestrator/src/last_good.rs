@@ -41,10 +41,12 @@ use super::{
     update::UpdatePlan,
 };
 
-/// Tasks of other slots that are read for one slot. Thousands of nodes may come back at once.
+/// The maximum number of other slots' tasks to read for one slot. Thousands of nodes may come back
+/// at once.
 const SAMPLE_MAX: usize = 200;
 
-/// A long monitor time of the new spec must not bring back a release from before the last one.
+/// The maximum monitor time applied to tasks of earlier specs. A long monitor time in the new spec
+/// must not bring back a release from before the last one.
 const EARLIER_MONITOR_MAX: Duration = Duration::from_secs(60);
 
 /// The last task that ran well in a slot, where the service has another spec by now.
@@ -109,8 +111,8 @@ pub(super) fn last_good_task<'a>(
     best.map(|(_, task)| task)
 }
 
-/// `None` if the slot must not return to the task's spec. `is_superseded`: a later task of the slot
-/// has a newer spec.
+/// Ranks a task as the source of its slot's spec. Returns `None` if the slot must not return to
+/// that spec. `is_superseded` means that a later task of the slot has a newer spec.
 fn rank(
     service: &Service,
     proven: Option<&ProvenSpec>,
@@ -145,8 +147,8 @@ fn version(task: &Task) -> u64 {
     task.spec_version.unwrap_or_default().index
 }
 
-/// A task of the proven spec in another slot: for a node of a global service that has missed it,
-/// and for a new slot in which the update has failed.
+/// Finds a task of the proven spec in another slot. This serves a node of a global service that
+/// missed that spec, and a new slot in which the update has failed.
 fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'a Task> {
     let may_lack_it = is_global(service) || UpdatePhase::of(service).has_failed();
     if !may_lack_it || proof::is_recorded(tables, service) {
@@ -161,8 +163,8 @@ fn proven_task_elsewhere<'a>(tables: &'a Tables, service: &Service) -> Option<&'
 }
 
 impl<'a> LastGood<'a> {
-    /// `None` if no task ran well, if the last one has the current spec, or if its spec cannot run
-    /// any more.
+    /// Finds a slot's last good spec. Returns `None` if no task ran well, if the last good one has
+    /// the current spec, or if its spec can no longer run.
     pub(super) fn of(
         tables: &'a Tables,
         service: &'a Service,
@@ -205,7 +207,8 @@ impl<'a> LastGood<'a> {
         }
     }
 
-    /// A new task of that spec would get the service's ports, and be like any other.
+    /// Returns whether the two specs differ only in shared ports. A new task of the old spec would
+    /// then get the service's ports, and be like any other.
     fn differs_only_in_shared_ports(&self) -> bool {
         let Some(spec) = &self.service.spec else { return false };
         let old = self.task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.clone());

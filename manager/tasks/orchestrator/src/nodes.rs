@@ -19,8 +19,8 @@ pub(super) fn is_unavailable(node: Option<&Node>) -> bool {
     node.is_none_or(|node| is_down(node) || is_drained(node) || !can_run_tasks(node))
 }
 
-/// Until when the service waits for a node that is down, before its tasks there are replaced.
-/// `None` if it does not wait. A change of the node, such as a new label, starts the wait again.
+/// Returns until when the service waits for a node that is down before replacing its tasks there,
+/// or `None` if it does not wait. A change of the node, such as a new label, restarts the wait.
 pub(super) fn waits_until(service: &Service, node: Option<&Node>) -> Option<UnixMicros> {
     let node = node.filter(|node| is_down(node) && !is_drained(node))?;
     let after = ServiceSettings::of_service(service).lost_after.get()?;

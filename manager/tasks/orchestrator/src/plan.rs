@@ -60,7 +60,7 @@ impl ReconcileState {
         }
     }
 
-    /// Every slot that has had a task before its present one.
+    /// Marks for pruning every slot that had a task before its current one.
     fn plan_history(&mut self, tables: &Tables) {
         let mut seen = HashSet::new();
         for task in tables.all::<Task>() {
@@ -286,7 +286,7 @@ impl ReconcileState {
     }
 }
 
-/// All tasks of a service by slot, in order; within each slot the oldest first.
+/// Returns all tasks of a service, grouped by slot in order, and oldest first within a slot.
 pub(super) fn tasks_by_slot<'a>(
     tables: &'a Tables,
     id: ServiceId,

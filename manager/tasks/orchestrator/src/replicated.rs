@@ -88,7 +88,8 @@ pub(super) fn scale(
     Scale { fill: slots(fill), vacate: slots(vacate), keep: slots(keep) }
 }
 
-/// Free slots that have data on a node, and then the lowest free ones, in order.
+/// Returns `count` slots to fill, in order. Prefers free slots that have data on a node, and then
+/// the lowest free ones.
 fn former_first(tables: &Tables, service: &Service, taken: &[u64], count: usize) -> Vec<u64> {
     let recorded = sticky_slots::numbers(tables, names::service(service)).into_iter();
     // Slot 0 is left from a job of the same name.

@@ -182,14 +182,16 @@ pub(super) fn count_restarts(new: &mut Task, tasks: &[&Arc<Task>], now: UnixMicr
     }
 }
 
-/// A slot that was removed and filled again starts from zero.
+/// Returns whether the restarts of two tasks count together. A slot that was removed and filled
+/// again starts from zero.
 fn is_of_same_spec(one: &Task, other: &Task) -> bool {
     has_same_version(one, other)
         && one.job_iteration == other.job_iteration
         && one.desired_state < TaskState::Remove as i32
 }
 
-/// A task of an earlier spec has no version if it has got other ports.
+/// Returns whether two tasks have the same spec version. A task of an earlier spec has no version
+/// if it was given other ports, so the specs are compared then.
 fn has_same_version(one: &Task, other: &Task) -> bool {
     match (one.spec_version, other.spec_version) {
         (Some(one), Some(other)) => one == other,

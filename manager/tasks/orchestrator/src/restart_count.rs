@@ -47,7 +47,7 @@ impl Restarts {
         task.annotations.get_or_insert_default().labels.insert(RESTARTS_LABEL.into(), text);
     }
 
-    /// One more; of more than `max` the oldest are forgotten.
+    /// Records a restart at `at`. Beyond `max` restarts, the oldest are forgotten.
     pub(super) fn add(&mut self, at: UnixMicros, max: u64) {
         match self.0.last_mut() {
             Some(last) if last.count < max.div_ceil(BUCKETS_MAX) => last.count += 1,

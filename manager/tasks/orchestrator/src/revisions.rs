@@ -57,7 +57,7 @@ pub fn list(
     Ok(revisions)
 }
 
-/// `spec` with what a rollback leaves as it is in `current`.
+/// Returns `spec` with the settings from `current` that a rollback leaves unchanged.
 fn restored(mut spec: ServiceSpec, current: &ServiceSpec) -> ServiceSpec {
     keep_scale_and_restarts(&mut spec, current);
     sticky::keep_label(current, &mut spec);

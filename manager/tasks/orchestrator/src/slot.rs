@@ -96,7 +96,7 @@ impl<'a> SlotState<'a> {
         SlotState { tables, service, source, at, tasks, outdated, now }
     }
 
-    /// Wanted tasks, oldest first.
+    /// Returns the slot's wanted tasks, oldest first.
     pub(super) fn wanted(&self) -> Vec<&'a Arc<Task>> {
         self.tasks.iter().copied().filter(|task| is_wanted(task)).collect()
     }
@@ -406,7 +406,7 @@ impl<'a> SlotState<'a> {
         Arc::new(task)
     }
 
-    /// A new task for the slot.
+    /// Creates a new task for the slot.
     pub(super) fn new_task(&self, rng: &mut dyn RngCore) -> Task {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
         let mut task = new_task(cluster, self.source, self.at.slot, self.now, rng);
@@ -418,7 +418,7 @@ impl<'a> SlotState<'a> {
         task
     }
 
-    /// A new task that starts while the old one still serves.
+    /// Creates a new task that starts while the old one is still serving.
     pub(super) fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
         let mut task = self.new_task(rng);
         self.source.spec().into_iter().for_each(|spec| readiness::mark(&mut task, spec));
@@ -456,7 +456,8 @@ impl<'a> SlotState<'a> {
             || (is_unstarted_job_task(task) && self.is_dirty(task))
     }
 
-    /// Until when the service waits for the task's node, which is down.
+    /// Returns until when the service waits for the task's node, if that is down and the wait has
+    /// not ended.
     fn waits_for_node(&self, task: &Task) -> Option<UnixMicros> {
         let until = waits_until(self.service, node_of(task, self.tables));
         until.filter(|until| *until > self.now.into())

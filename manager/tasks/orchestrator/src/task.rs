@@ -88,7 +88,7 @@ pub fn slot_of(service: &Service, task: &Task) -> Option<Slot> {
     }
 }
 
-/// Every task at a slot, the oldest first.
+/// Returns all tasks of a slot, oldest first.
 pub(super) fn tasks_at(tables: &Tables, at: SlotId) -> Vec<&Arc<Task>> {
     let service = at.service;
     let mut tasks: Vec<&Arc<Task>> = match at.slot {

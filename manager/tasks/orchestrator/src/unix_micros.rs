@@ -76,7 +76,7 @@ impl From<UnixMicros> for SystemTime {
     }
 }
 
-/// A duration of a spec; zero if it is negative.
+/// Converts a duration from a spec. A negative one becomes zero.
 pub(super) fn span(duration: prost_types::Duration) -> Duration {
     Duration::try_from(duration).unwrap_or_default()
 }

@@ -28,7 +28,7 @@ const ASSIGNMENTS: &str = "/docker.swarmkit.v1.Dispatcher/Assignments";
 const HEARTBEAT: &str = "/docker.swarmkit.v1.Dispatcher/Heartbeat";
 const UPDATE_TASK_STATUS: &str = "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus";
 
-/// A heartbeat has only the ID of its session.
+/// The maximum size of a heartbeat request, which contains only a session ID.
 const HEARTBEAT_BYTES_MAX: usize = 64 * 1024;
 
 type Answer = Result<Response<Body>, Infallible>;

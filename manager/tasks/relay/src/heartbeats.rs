@@ -28,7 +28,7 @@ const GATHER_TIME: Duration = Duration::from_millis(20);
 const WAITING_MAX: usize = 4_096;
 /// Concurrent calls: new heartbeats must not wait behind those for a leader that is gone.
 const CALLS_MAX: usize = 256;
-/// Workers wait this long for an answer.
+/// The timeout of a call to the leader. Workers wait this long for an answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Waiting {

@@ -67,7 +67,8 @@ struct Inner {
 }
 
 impl Relay {
-    /// A relay in front of the gateway of the remote listener. After `stop` it resumes nothing.
+    /// Creates a relay in front of the remote listener's gateway. Once `stop` is cancelled, it
+    /// resumes no streams.
     pub fn new(own: OwnManager, gateway: Gateway, store: Store, stop: CancellationToken) -> Relay {
         Relay(Arc::new(Inner {
             own,

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use prost::Message;
 use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 
-/// Before each message: whether it is compressed, and its length.
+/// The size of the gRPC prefix of a message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 
 /// Counts the messages in data that comes in any pieces.
@@ -103,7 +103,7 @@ fn encode(message: &impl Message) -> Bytes {
     [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat().into()
 }
 
-/// A call with one message.
+/// Builds a gRPC request with one message.
 pub fn request(path: &'static str, message: &impl Message) -> Request<Body> {
     let mut request = Request::new(Body::new(Full::new(encode(message))));
     *request.method_mut() = Method::POST;
@@ -111,7 +111,7 @@ pub fn request(path: &'static str, message: &impl Message) -> Request<Body> {
     request
 }
 
-/// A successful response with one message.
+/// Builds a successful gRPC response with one message.
 pub fn response(message: &impl Message) -> Response<Body> {
     let ok = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
     let frames = [Frame::data(encode(message)), Frame::trailers(ok)].map(Ok::<_, Status>);

@@ -21,9 +21,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// Kept for one session: the statuses of thousands of tasks, and no more than fit into one call.
+/// The maximum size of the reports kept for one session. This holds thousands of task statuses, and
+/// fits into one call.
 const BYTES_MAX: usize = skep_api::MAX_MESSAGE_BYTES / 2;
-/// Nearly all statuses are stored after this time.
+/// The interval between checks for which statuses have been stored. Nearly all are stored within
+/// it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Report {

@@ -38,8 +38,8 @@ const RESUME_ASSIGNMENTS: &str = "/skep.v1.Sessions/ResumeAssignments";
 /// Streams that are resumed at a time. Thousands of calls at once would make the heartbeats behind
 /// them time out.
 pub const RESUMING_MAX: usize = 256;
-/// Longer than an election. After that this manager may be cut off, and the worker should try
-/// another one.
+/// How long a stream waits for a new leader, which is longer than an election. After that this
+/// manager may be cut off, and the worker should try another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The timeout for resuming a stream, including the wait for its turn.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
@@ -181,7 +181,8 @@ impl Stream {
         Ok(response.into_body())
     }
 
-    /// Call it after the new leader has answered: until then the last one may accept more.
+    /// Resends the status reports that are missing from the store. Call this after the new leader
+    /// has answered, because until then the previous one may accept more.
     async fn repeat_reports(&self, id: SessionId) -> Result<(), Status> {
         let updates = self.session.reports.lock().missing_from(&self.relay.0.store.view());
         let updates = updates.ok_or_else(|| Status::aborted("not all of its reports were kept"))?;

@@ -19,7 +19,7 @@ use skep_store::{Store, Tables};
 use crate::{Reports, Samples};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// One hour.
+/// The number of points kept in a history, which covers one hour.
 const POINTS_MAX: usize = 360;
 /// The points of all series, 16 MiB. With more than 1,400 services and nodes, each has less than an
 /// hour.

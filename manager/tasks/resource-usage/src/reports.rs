@@ -15,22 +15,23 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// A node that has missed three reports, or an idle one that has missed one, has no data.
+/// The maximum age of a usable report. A node exceeds it after missing three reports, or one if it
+/// is idle.
 const AGE_MAX: Duration = Duration::from_secs(20);
 /// How long a reader waits for the nodes that sample slowly. Old engines need over a second.
 const CURRENT_TIMEOUT: Duration = Duration::from_secs(2);
 const CURRENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// More containers than an engine runs.
+/// The maximum number of tasks in a report. No engine runs this many containers.
 const TASKS_MAX: usize = 2_000;
 /// The volumes that are kept of a report.
 const VOLUMES_MAX: usize = 2_000;
-/// More failing sites than a node reports.
+/// The maximum number of failing sites in a report. No node reports this many.
 const SITES_MAX: usize = 500;
-/// More than a node probes.
+/// The maximum number of overlay failures in a report. No node probes this many targets.
 const OVERLAY_FAILURES_MAX: usize = 64;
-/// More large logs than a node reports.
+/// The maximum number of large logs in a report. No node reports this many.
 const LOGS_MAX: usize = 10;
-/// Longer than any ID.
+/// The maximum length of an ID in a report. No real ID is this long.
 const ID_BYTES_MAX: usize = 64;
 /// The longest text that is kept of a report.
 const TEXT_CHARS_MAX: usize = 300;

@@ -29,8 +29,8 @@ pub struct Selection<'t> {
     pub node: Option<&'t Node>,
 }
 
-/// A row for each group that has selected tasks, and why tasks lack samples. By node, and without
-/// other conditions, empty nodes have a row too.
+/// Returns a row for each group that has selected tasks, and the reasons why tasks lack samples.
+/// When grouping by node without other conditions, empty nodes get a row too.
 pub fn totals(
     tables: &Tables,
     samples: &Samples,
@@ -106,7 +106,7 @@ pub fn totals(
     GetUsageResponse { rows, warnings }
 }
 
-/// By name, with slot 2 before slot 10.
+/// Returns the sort key of a row: by name, with slot 2 before slot 10.
 fn order(row: &UsageRow) -> (&str, usize, &str) {
     let (name, slot) = row.name.split_once('.').unwrap_or((&row.name, ""));
     (name, slot.len(), slot)
@@ -173,7 +173,7 @@ fn add_resources(row: &mut UsageRow, task: &Task, with_limits: bool) {
     row.tasks += 1;
 }
 
-/// CPU and memory.
+/// Returns the nano-CPUs and the memory bytes.
 fn amounts(resources: Option<&Resources>) -> [u64; 2] {
     resources.map_or([0; 2], |resources| {
         [resources.nano_cpus, resources.memory_bytes].map(|amount| amount.try_into().unwrap_or(0))

@@ -89,7 +89,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
     times[times.len() / 2]
 }
 
-/// Taking the tasks in, and deciding on all of them.
+/// Measures how long it takes to load the tasks, and to place all of them.
 fn pure(nodes: usize, tasks: &[Task]) -> (Duration, Duration) {
     let now = SystemTime::UNIX_EPOCH;
     let mut state = SchedulerState::default();
@@ -115,7 +115,7 @@ fn pure(nodes: usize, tasks: &[Task]) -> (Duration, Duration) {
     (taken_in, start.elapsed())
 }
 
-/// From PENDING in the store to ASSIGNED in the store.
+/// Measures the time from PENDING in the store to ASSIGNED in the store.
 async fn stored(nodes: usize, tasks: &[Task]) -> Duration {
     let store = Store::system();
     let _solo = lead_alone(&store);

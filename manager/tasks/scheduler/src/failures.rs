@@ -24,7 +24,7 @@ pub struct RecentFailures {
 }
 
 impl RecentFailures {
-    /// A task of the group failed on the node.
+    /// Records that a task of the group failed on the node.
     pub fn record(&mut self, group: GroupKey, node: NodeIndex, at: SystemTime, now: SystemTime) {
         self.sweep(now);
         let times = self.groups.entry(group).or_default().entry(node).or_default();
@@ -70,7 +70,8 @@ impl RecentFailures {
     }
 }
 
-/// A time ahead of the clock is recent: clocks of managers differ a little.
+/// Returns whether a failure at `at` still counts. A future time counts too, because the managers'
+/// clocks differ a little.
 pub fn is_recent(at: SystemTime, now: SystemTime) -> bool {
     now.duration_since(at).map_or(true, |age| age < FAILURE_SPAN)
 }

@@ -71,7 +71,7 @@ impl NodeInfo {
         info
     }
 
-    /// Everything free that the node reports.
+    /// Resets the free resources to all that the node reports.
     fn reset(&mut self) {
         let all = reported(&self.object);
         self.free_nano_cpus = all.map_or(0, |r| r.nano_cpus);

@@ -59,7 +59,8 @@ impl SchedulerState {
         !self.status_due.is_empty()
     }
 
-    /// A change of a cluster volume concerns all nodes, so the tasks that wait for one start anew.
+    /// Retries the groups that wait for a cluster volume if any volume has changed, because that
+    /// affects all nodes.
     fn recheck_volume_users(&mut self) {
         if !std::mem::take(&mut self.nodes.volumes.has_changed) {
             return;
@@ -188,7 +189,7 @@ impl SchedulerState {
         }
     }
 
-    /// No node fits the group's next task.
+    /// Marks the group as waiting, because no node fits its next task.
     fn wait(&mut self, key: GroupKey, now: SystemTime) {
         self.waiting.insert(key);
         self.status_due.insert(key);

@@ -54,7 +54,7 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
-    /// From any task of the group.
+    /// Builds the group's spec from any of its tasks.
     pub fn of(task: &Task, key: GroupKey) -> GroupSpec {
         GroupSpec {
             key,

@@ -107,7 +107,7 @@ pub struct SchedulerState {
 }
 
 impl SchedulerState {
-    /// All that is in the store.
+    /// Builds the scheduler's state from the store.
     pub fn load(tables: &Tables, now: SystemTime) -> SchedulerState {
         let mut state = SchedulerState::default();
         for node in tables.all::<Node>() {
@@ -160,7 +160,7 @@ impl SchedulerState {
         counts.and_then(|counts| counts.get(&node)).copied().unwrap_or(0)
     }
 
-    /// A task that has the port on the node.
+    /// Returns a task that holds the port on the node.
     pub fn holder_of_port(&self, node: &NodeInfo, port: HostPort) -> Option<TaskId> {
         let has = |task: &&TaskId| {
             usage(&self.tasks, task).is_some_and(|h| h.spec.requirements.ports.contains(&port))
@@ -241,7 +241,7 @@ impl SchedulerState {
         self.unwanted.clear();
     }
 
-    /// A task that needs a node, or to be stopped before it has one.
+    /// Tracks a task that needs a node, or that must be stopped before it gets one.
     fn put_pending(&mut self, id: TaskId, task: &Task) {
         if !is_wanted(task) {
             self.forget(id);
@@ -291,7 +291,7 @@ impl SchedulerState {
         }
     }
 
-    /// A task that has its node already.
+    /// Tracks a task that is already assigned to a node.
     fn put_running(&mut self, id: TaskId, task: &Task) {
         // The task may still be in a queue.
         self.forget(id);
@@ -400,7 +400,7 @@ impl SchedulerState {
         }
     }
 
-    /// No task of the group waits any more.
+    /// Marks the group as having no waiting tasks.
     pub(super) fn settle(&mut self, key: GroupKey) {
         self.waiting.remove(&key);
         if let Some(group) = self.groups.get_mut(&key) {
@@ -419,7 +419,7 @@ impl SchedulerState {
         }
     }
 
-    /// Something on the node has changed.
+    /// Notes that the node has changed, so that the tasks waiting for it are checked again.
     fn touch(&mut self, node: NodeIndex) {
         if !self.waiting.is_empty() {
             self.changed_nodes.insert(node);
@@ -432,7 +432,7 @@ impl SchedulerState {
         }
     }
 
-    /// A new leader reads recent failures from the stored tasks.
+    /// Records a stored task's recent failure. This is how a new leader learns of earlier failures.
     fn recall_failure(&mut self, id: TaskId, task: &Task, now: SystemTime) {
         if !has_failed(task) || task.slot == 0 {
             return;

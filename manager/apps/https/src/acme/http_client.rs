@@ -25,12 +25,13 @@ use crate::{
 };
 
 const REPLAY_NONCE: HeaderName = HeaderName::from_static("replay-nonce");
-/// Let's Encrypt's longest limit lasts a week.
+/// The longest retry delay that is accepted from the CA. Let's Encrypt's longest rate limit lasts a
+/// week.
 const RETRY_SECONDS_MAX: i64 = 7 * DAY;
 /// How long one request waits for a busy CA. After that, the order is continued later.
 const WAIT_SECONDS_MAX: i64 = 10;
-/// A limit that ends within this time only means that the CA is busy. Let's Encrypt allows another
-/// order each 36 s.
+/// The longest rate limit that is taken to mean only that the CA is busy. Let's Encrypt allows
+/// another order every 36 s.
 const BUSY_SECONDS_MAX: i64 = MINUTE;
 
 /// An HTTP client for the CA. All its clones share one rate limit.
@@ -133,7 +134,8 @@ fn check(head: &mut Parts, body: &[u8], now: SystemTime) -> Result<()> {
     }
 }
 
-/// Let's Encrypt's weekly limit for a domain has no type of its own.
+/// Appends advice to use a wildcard if the error is Let's Encrypt's weekly limit for a domain. The
+/// text is matched, because that limit has no error type of its own.
 fn with_wildcard_advice(detail: String) -> String {
     if detail.starts_with("too many certificates") && !detail.contains("exact set") {
         detail + "; one wildcard serves many names, see 'skep certificate order --help'"

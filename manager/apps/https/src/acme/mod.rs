@@ -21,7 +21,8 @@ use crate::{
     error::{HttpsError, Result, invalid, short},
 };
 
-/// step-ca validates once for each request, and leaves the challenge pending if it cannot connect.
+/// The maximum number of validation requests for one challenge. step-ca validates once per request,
+/// and leaves the challenge pending if it cannot connect.
 const VALIDATIONS_MAX: u32 = 3;
 const VALIDATION_DELAY: Duration = Duration::from_secs(5);
 
@@ -147,7 +148,8 @@ impl Authority for Acme {
     }
 }
 
-/// An order has one name, and so one authorization.
+/// Returns the next step for the order's challenge. An order has one name, and so one
+/// authorization.
 async fn challenge(order: &mut Order, method: Method) -> Result<Step> {
     let missing = || no_challenge(method);
     let mut authorizations = order.authorizations();

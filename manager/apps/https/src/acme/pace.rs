@@ -12,9 +12,9 @@ use tokio::{
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 const NONCE_INTERVAL: Duration = Duration::from_millis(100);
-/// A CA forgets its nonces, and a refused one costs a request.
+/// How long a spare nonce may be used. A CA expires its nonces, and a rejected one costs a request.
 const NONCE_LIFETIME: Duration = Duration::from_secs(30);
-/// One for each job that can run.
+/// The maximum number of spare nonces: one for each job that can run.
 const NONCES_MAX: usize = 64;
 
 /// The waiting requests take turns in the order of their arrival.
@@ -47,7 +47,8 @@ impl Pace {
         *self.paused_until.lock()
     }
 
-    /// A nonce from an earlier answer. Returns `None` when the caller may ask the CA for one.
+    /// Takes a nonce left from an earlier response. Returns `None` when the caller may ask the CA
+    /// for one.
     pub async fn spare_nonce(&self) -> Option<HeaderValue> {
         let mut next_at = self.next_nonce_at.lock().await;
         loop {

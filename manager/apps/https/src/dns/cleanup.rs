@@ -17,10 +17,11 @@ use crate::{
 };
 
 const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(600));
-/// An open order keeps its record for so many seconds after the last write. It is longer than one
-/// attempt, and the next attempt writes the record again.
+/// The seconds for which an open order keeps its DNS record after the last write. This is longer
+/// than one attempt, and the next attempt writes the record again.
 const LIFETIME: i64 = 30 * MINUTE;
-/// Otherwise a revoked key would add a failing removal with each order, for ever.
+/// How long the removal of a DNS record is retried. Without a limit, a revoked key would add a
+/// removal that fails forever with each order.
 const GIVE_UP_SECONDS: i64 = 7 * DAY;
 
 pub async fn run(https: &Https) {

@@ -21,13 +21,13 @@ use crate::{
 const API: &str = "https://api.cloudflare.com/client/v4";
 /// The most that the list of zones allows.
 const PAGE_SIZE: usize = 50;
-/// Each list is filtered by a name, so it is short.
+/// The maximum number of pages to read of a list. Each list is filtered by a name, so it is short.
 const PAGES_MAX: u64 = 20;
 /// The error codes "record already exists", "identical record already exists" and "record does not
 /// exist".
 const EXISTS: [u64; 2] = [81057, 81058];
 const IS_GONE: [u64; 1] = [81044];
-/// Cloudflare counts the requests of five minutes.
+/// The length of Cloudflare's rate limit window.
 const LIMIT_SECONDS: i64 = 5 * MINUTE;
 
 pub struct Cloudflare<'a> {

@@ -22,14 +22,14 @@ pub const PORT: u16 = 53;
 const UDP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a DNS query over TCP. It applies once to connecting, and again to the answer.
 const TCP_TIMEOUT: Duration = Duration::from_secs(4);
-/// Without EDNS, a server sends at most 512.
+/// The size of the buffer for a UDP response. Without EDNS, a server sends at most 512 bytes.
 const DATAGRAM_BYTES_MAX: usize = 4096;
 
 pub fn absolute(name: &str) -> Result<Name> {
     Name::from_ascii(format!("{name}.")).map_err(invalid)
 }
 
-/// A query without recursion.
+/// Builds a non-recursive DNS query.
 pub fn question(name: &str, kind: RecordType) -> Result<Message> {
     let mut message = Message::query();
     message.metadata.recursion_desired = false;

@@ -13,7 +13,7 @@ use crate::{
 pub const CHALLENGE_LABEL: &str = "_acme-challenge";
 /// A DNS label that nobody uses, so that only a wildcard record answers for it.
 const UNUSED_LABEL: &str = "_skep-unused";
-/// Ends a loop of CNAMEs.
+/// The maximum number of CNAMEs to follow, in case they form a loop.
 const ALIASES_MAX: usize = 8;
 
 /// The place of a TXT record.

@@ -23,7 +23,7 @@ pub use self::{
 };
 use crate::error::Result;
 
-/// No write of a record takes longer.
+/// The timeout for writing a DNS record.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The seconds for which a resolver may keep a record. Cloudflare allows no fewer.
 const TTL: u32 = 60;

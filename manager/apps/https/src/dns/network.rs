@@ -24,7 +24,7 @@ use crate::{
 };
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Zones have up to 13 servers, and each has few addresses.
+/// The maximum number of name servers to query. Zones have up to 13, each with few addresses.
 const SERVERS_MAX: usize = 16;
 const ADDRESSES_MAX: usize = 8;
 

@@ -9,12 +9,14 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Dns, Location, NameServer, WRITE_TIMEOUT};
 use crate::{Https, HttpsError, error::Result, requests::modify};
 
-/// After this time the CA is asked anyway: with split DNS, it sees other servers than the leader.
+/// How long to wait for a record to propagate. After that the CA is asked anyway, because with
+/// split DNS it sees different servers than the leader does.
 pub const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(600);
 /// The time that a server gets which the leader cannot ask. It may be down for good, have only
 /// IPv6, or be behind a firewall.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Cloudflare's servers share their addresses, so the leader can ask only the nearest ones.
+/// The extra delay for propagation at Cloudflare. Its servers use anycast, so the leader can query
+/// only the nearest ones.
 const ANYCAST_DELAY: Duration = Duration::from_secs(5);
 /// The delay between queries doubles from the first value to the second.
 const QUERY_DELAY_MIN: Duration = Duration::from_millis(250);

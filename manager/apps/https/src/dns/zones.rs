@@ -22,7 +22,8 @@ use crate::{
 /// The value of the TXT record that tests a zone. It is always the same, so the next test removes a
 /// record that an interrupted one has left.
 const TEST_VALUE: &str = "skep-test";
-/// Keeps the transaction small. Further names wait for the end of their backoff.
+/// The maximum number of names whose backoff is reset, which keeps the transaction small. Further
+/// names wait for their backoff to end.
 const RETRIED_NAMES_MAX: usize = 100;
 
 impl Https {
@@ -118,7 +119,7 @@ fn test_record(zone: &str, given: &str) -> Result<String> {
     }
 }
 
-/// New credentials are likely to be what the failing names of the zone have lacked.
+/// Resets the backoff of the zone's failing names, because new credentials are likely to fix them.
 fn end_backoffs(tx: &mut Tx, zone: &str) -> Result<()> {
     let records = list_readable::<SiteCertificate>(tx, &[]);
     let failing = records.filter(|record| record.retry_at != 0 && is_within(&record.name, zone));

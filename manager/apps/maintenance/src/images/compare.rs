@@ -92,7 +92,8 @@ impl Subject<'_> {
         Ok(None)
     }
 
-    /// `None` if the registry has deleted the image, or cannot serve it.
+    /// Looks up the image with this digest. Returns `None` if the registry has deleted the image,
+    /// or cannot serve it.
     async fn details(
         &self,
         lookups: &mut Lookups<'_>,

@@ -25,7 +25,7 @@ mod verdict;
 pub use self::registries::{Query, Registries, RegistriesHandle};
 use crate::Maintenance;
 
-/// Never returns; safe to drop.
+/// Runs the loops that schedule and carry out image updates. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     tokio::join!(schedule::run(maintenance), update::run(maintenance));
 }

@@ -17,7 +17,8 @@ use skep_store::{Tables, Tx};
 
 use super::{check::forget_comparison, turn::is_involved};
 
-/// A tag that moves back and forth between more digests than this is not worth following.
+/// The maximum number of tried digests to remember. A tag that alternates between more digests is
+/// not worth following.
 const TRIED_MAX: usize = 20;
 
 /// Gives a service outside of a stack its new image.

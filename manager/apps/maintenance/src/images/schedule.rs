@@ -38,7 +38,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The wait before a new leader's first daily check, so that leaders that change often send no
 /// requests.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10 * 60);
-/// A registry that has failed is asked again after this time, while the window is open.
+/// The delay before a failed registry lookup is retried, while the window is open.
 const RETRY_SECONDS: i64 = 15 * 60;
 
 /// The last check in a service's window.
@@ -55,7 +55,7 @@ struct Schedule<'m> {
     attempts: BTreeMap<String, Attempt>,
 }
 
-/// Never returns; safe to drop.
+/// Checks for new images and schedules updates. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the schedule");
     let check_at = Instant::now() + FIRST_CHECK_DELAY;

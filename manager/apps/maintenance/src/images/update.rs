@@ -34,7 +34,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while no update runs. It can be long, because a new update wakes the loop.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Never returns; safe to drop.
+/// Carries out the queued image updates. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the updates");
     loop {

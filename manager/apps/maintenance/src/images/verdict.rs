@@ -225,7 +225,7 @@ impl Evidence<'_> {
         Verdict::Passed
     }
 
-    /// A failure that needs no more time to show.
+    /// Returns a failure that is already certain, without waiting for the end of the watch period.
     fn failure(&self) -> Option<Verdict> {
         self.update.services.iter().find_map(|updated| self.failure_of(updated))
     }

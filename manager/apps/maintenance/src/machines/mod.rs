@@ -19,7 +19,7 @@ mod tests;
 
 use crate::Maintenance;
 
-/// Never returns; safe to drop.
+/// Runs the loops for returning machines and for reboot rounds. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     tokio::join!(returns::run(maintenance), round::run(maintenance));
 }

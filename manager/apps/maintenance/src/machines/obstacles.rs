@@ -149,7 +149,8 @@ pub fn running_work(tables: &Tables, node: &Node) -> Option<Obstacle> {
     Some(Obstacle::Job { task: names::task(job).to_string(), node: hostname(node).to_owned() })
 }
 
-/// A service that is still starting, of those on the next machine and on the last ones.
+/// Returns an obstacle if a service on the next machine, or on those stopped before, is still
+/// starting.
 pub fn starting_service(
     tables: &Tables,
     health: &[ServiceHealth],

@@ -16,10 +16,11 @@ use crate::{
     pace::{self, BUSY_INTERVAL, IDLE_INTERVAL, Pace},
 };
 
-/// An engine that is ready for this long takes tasks again, also if its `skepd` is locked or does
-/// not run. One that has stopped is declared down sooner.
+/// How long an engine must be ready before it takes tasks again, even if its `skepd` is locked or
+/// not running. An engine that has stopped is declared down sooner.
 const ENGINE_ALONE_DELAY: Duration = Duration::from_secs(90);
-/// Notifications look at the time without a leader for 10 minutes after it.
+/// How long the record of a machine's stop is kept. Notifications examine a period without a leader
+/// for 10 minutes afterwards.
 const KEPT_SECONDS: u64 = 15 * 60;
 /// The interval for a machine that is overdue, and may stay away for months.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,7 +28,7 @@ const OVERDUE_INTERVAL: Duration = Duration::from_secs(5);
 /// Since when each stopped machine has had a ready engine, and no report.
 type EnginesAlone = BTreeMap<String, Instant>;
 
-/// Never returns; safe to drop.
+/// Watches for stopped machines to return. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::Reboots, "stopped machines");
     let mut alone = EnginesAlone::new();

@@ -41,13 +41,14 @@ use crate::{
 const WAIT_SECONDS: i64 = 30 * 60;
 /// The time for tasks to move. It covers the pull of a large image.
 const MOVE_SECONDS: i64 = 5 * 60;
-/// A diagnosis asks all managers, and a command runs a program.
+/// The interval between expensive steps: a diagnosis asks all managers, and a command runs a
+/// program.
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A machine that still reports this long after the last command has not got it.
+/// How long a machine may keep reporting after a command before the command counts as lost.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Never returns; safe to drop.
+/// Carries out reboot rounds. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::Reboots, "the round");
     // The last leader may just have sent a command, so this one begins as if it had sent one.
@@ -272,7 +273,8 @@ impl Step<'_> {
         obstacles::why_it_must_stay(self.view, &group.members(), &reports.samples(), node)
     }
 
-    /// A service that is still starting, or else the first problem that `skep doctor` finds.
+    /// Returns a service that is still starting, or else the first problem that `skep doctor`
+    /// finds.
     async fn why_unhealthy(&self, next: Option<&Node>) -> Result<Option<Obstacle>, Status> {
         let manager = &self.maintenance.manager;
         match obstacles::starting_service(self.view, &manager.service_health().await?, next) {

@@ -36,7 +36,7 @@ use tracing::info;
 
 use crate::Maintenance;
 
-/// A cloud turns a machine off this long after the beginning of its shutdown.
+/// How long after the start of a shutdown a cloud provider powers the machine off.
 const SHUTDOWN_SECONDS: i64 = 90;
 /// The time for tasks to move while a shutdown waits. Those with data get their signal after it.
 const SHUTDOWN_MOVE_SECONDS_MIN: i64 = 10;
@@ -47,7 +47,7 @@ const KILL_SECONDS: i64 = 20;
 pub const RETURN_SECONDS: i64 = 10 * 60;
 /// The time for an engine to be back, if its machine keeps running.
 const ENGINE_RETURN_SECONDS: i64 = 60;
-/// More services than a machine runs.
+/// The maximum number of services recorded for a stop. No machine runs this many.
 const SERVICES_MAX: usize = 2_000;
 
 impl Maintenance {

@@ -31,7 +31,8 @@ use crate::{choice::Choice, sources::Source};
 
 /// Files of the system that a container may need in order to start.
 const HARMLESS_PATHS: [&str; 4] = ["/etc/group", "/etc/localtime", "/etc/passwd", "/etc/timezone"];
-/// A shorter secret would hide ordinary words.
+/// The minimum length of a secret that is redacted. Redacting a shorter one would hide ordinary
+/// words.
 const SECRET_CHARS_MIN: usize = 4;
 
 /// Returns the newest backups of the data that the task mounts, except `left_out`. The backups of
@@ -268,7 +269,8 @@ fn files(tables: &Tables, container: &ContainerSpec) -> Result<Vec<DrillFile>> {
     Ok(files)
 }
 
-/// One secret or config. `data` is `None` if the store does not have its final content.
+/// Builds the file for one secret or config. `data` is `None` if the store does not have its final
+/// content, which is an error.
 fn file(folder: &str, target: &FileTarget, data: Option<Vec<u8>>, name: &str) -> Result<DrillFile> {
     let Some(data) = data else {
         return refuse(format!(

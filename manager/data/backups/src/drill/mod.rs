@@ -30,7 +30,7 @@ use crate::{
 /// The status of a drill remembers this many backups on which it has failed.
 const FAILED_BACKUPS_MAX: usize = 100;
 
-/// A plan for each task whose data has a backup.
+/// Returns a drill plan for each task whose data has a backup.
 pub fn plans(tables: &Tables, sources: &[Source]) -> Vec<Plan> {
     sources.iter().filter(|source| has_backup(tables, source)).flat_map(plans_of).collect()
 }

@@ -84,7 +84,7 @@ fn manager(member: &skep_raft::Member, tables: &Tables) -> BackupManager {
     }
 }
 
-/// Number of objects by kind, without kinds that have none.
+/// Counts the objects by kind, omitting kinds that have none.
 fn counts(tables: &Tables) -> BTreeMap<String, u64> {
     let count = |kind| match kind {
         Kind::Node => tables.count::<Node>(),

@@ -40,7 +40,7 @@ pub struct BackupOptions {
     pub backup_passphrase_file: Option<PathBuf>,
 }
 
-/// Names of backups have seconds.
+/// The minimum interval between backups, because their file names have a resolution of one second.
 const EVERY_MIN: Duration = Duration::from_secs(1);
 
 fn interval(text: &str) -> Result<Duration, InvalidValue> {

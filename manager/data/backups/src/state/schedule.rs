@@ -83,8 +83,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// `None` if the options name no folder. Creates the folder, and reads the passphrase, so that
-    /// a mistake shows at the start.
+    /// Creates the schedule, or returns `None` if the options name no folder. Also creates the
+    /// folder and reads the passphrase, so that a mistake shows at startup.
     pub fn new(options: &BackupOptions) -> anyhow::Result<Option<Schedule>> {
         let Some(folder) = &options.backup_dir else { return Ok(None) };
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
@@ -286,7 +286,8 @@ fn is_due(newest: SystemTime, now: SystemTime, every: Duration) -> bool {
     distance + Duration::from_millis(999) >= every
 }
 
-/// `skep-CLUSTER-2026-01-02T15-04-05Z.backup`: the names of a swarm sort by time.
+/// Returns a backup's file name, such as `skep-CLUSTER-2026-01-02T15-04-05Z.backup`. The names of
+/// one swarm sort by time.
 pub(super) fn name(cluster: &str, time: SystemTime) -> String {
     let time = humantime::format_rfc3339_seconds(time).to_string().replace(':', "-");
     format!("{PREFIX}{cluster}-{time}{SUFFIX}")

@@ -19,11 +19,12 @@ use tonic::{Request, Response, Status};
 
 use super::capture::{BackupSource, Capture};
 
-/// Backups at a time. Each keeps the objects of its moment in memory.
+/// The maximum number of concurrent backups. Each keeps a snapshot of the objects in memory.
 const BACKUPS_MAX: usize = 2;
-/// Content in a message: few messages, and far below the most that a client takes.
+/// The size of the content in one message. This keeps messages few, and is far below a client's
+/// size limit.
 const PART_BYTES: usize = 256 * 1024;
-/// Parts that wait for the client.
+/// The maximum number of parts queued for the client.
 const PARTS_WAITING_MAX: usize = 4;
 /// How long a client may take to read the next part of a backup before the stream is ended.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +37,7 @@ pub struct BackupService {
 }
 
 impl BackupService {
-    /// Over the state of this manager.
+    /// Creates a service that backs up this manager's state.
     pub fn new(source: BackupSource) -> BackupService {
         BackupService { source, room: Arc::new(Semaphore::new(BACKUPS_MAX)) }
     }

@@ -73,7 +73,8 @@ fn backups(tables: &Tables, name: &str, node_id: &str) -> Vec<User> {
     users
 }
 
-/// A run that has waited for the lost data must not save its replacement at once.
+/// Rejects the backup tasks that are waiting for the volume. A run that waited for the lost data
+/// must not immediately save its replacement.
 fn fail_waiting_backups(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
     let mut waiting = backups(tx, name, node_id);
     waiting.retain(|user| user.task.meta.is_some() && !user.is_active());

@@ -75,7 +75,8 @@ impl Volumes {
         Ok(Checked::NoAnswer)
     }
 
-    /// A node that cannot take a mark must not keep tasks waiting for one.
+    /// Handles a node's failure to identify a volume's data. A node that cannot store a mark must
+    /// not keep tasks waiting for one.
     async fn without_answer(&self, pin: &VolumePin, error: VolumeError) -> Result<Checked> {
         debug!(%error, volume = pin.name, "cannot identify the data of a volume");
         if matches!(error, VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) {
@@ -158,7 +159,8 @@ pub fn replace_unstarted_tasks(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
     replace_tasks(tx, &ids, "a check of its data")
 }
 
-/// A copy of wrong data would look like the right data.
+/// Refuses if the pinned volume has the wrong data, because a copy of it would look like the right
+/// data.
 pub fn refuse_if_wrong(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     let pin = pins::get(tables, name, node_id)?.filter(is_wrong);
     let obstacle = pin.as_ref().and_then(pinned_data::obstacle);

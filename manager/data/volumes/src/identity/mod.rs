@@ -23,5 +23,5 @@ pub use self::{
     review::run,
 };
 
-/// Short, because tasks may be waiting.
+/// The backoff after a failed check of a volume's data. It is short, because tasks may be waiting.
 pub const BACKOFF: Policy = Policy::doubling(Duration::from_millis(200), Duration::from_secs(2));

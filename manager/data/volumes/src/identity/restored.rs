@@ -75,7 +75,8 @@ fn restored(data: &PinnedData, has_skepd: bool) -> PinnedData {
     in_state(data, state)
 }
 
-/// An operation of that time must not continue with the data of today.
+/// Finishes a restore of the swarm's state. Unfinished operations are cancelled, because they must
+/// not continue with the current data.
 fn finish(tx: &mut Tx) -> Result<()> {
     for operation in volumes::operations(tx).into_iter().filter(|one| !one.has_ended()) {
         save(tx, &VolumeOperation { is_cancelled: true, ..operation })?;

@@ -96,7 +96,8 @@ fn due(tables: &Tables, samples: &Samples) -> BTreeSet<Key> {
     due
 }
 
-/// `None` if the node does not report, and `Some(None)` if it has no such volume.
+/// Returns a node's report on a volume: `None` if the node does not report, and `Some(None)` if it
+/// has no such volume.
 fn reported<'s>(
     tables: &Tables,
     samples: &'s Samples,
@@ -198,7 +199,8 @@ impl Review {
         Ok(Next::Gone)
     }
 
-    /// A pin that cannot be read keeps its tasks waiting anyway.
+    /// Returns the pin. An unreadable pin counts as absent, because it keeps its tasks waiting
+    /// anyway.
     fn pin(&self) -> Option<VolumePin> {
         pins::get(&self.volumes.store.view(), &self.key[0], &self.key[1]).unreadable_as_absent()
     }

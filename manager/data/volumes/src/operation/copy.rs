@@ -33,10 +33,10 @@ use crate::{
 
 /// The most rounds while the tasks run.
 const LIVE_ROUNDS_MAX: usize = 4;
-/// After a round this short, another one would not shorten the downtime.
+/// The duration of a copy round below which another round would not shorten the downtime.
 const SHORT_ROUND: Duration = Duration::from_secs(3);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Pieces of data that wait in the manager for the target.
+/// The maximum number of data pieces that the manager queues for the target.
 const QUEUED_MAX: usize = 8;
 
 impl Runner {
@@ -103,7 +103,8 @@ impl Runner {
         Ok(sources)
     }
 
-    /// A node takes part in one copy at a time, so that its room and its bandwidth suffice.
+    /// Waits for earlier copies on the same nodes. A node takes part in one copy at a time, so that
+    /// its disk space and bandwidth suffice.
     async fn await_turn(&mut self) -> Result<()> {
         let VolumeOperation { number, node_id, to_node_id, .. } = self.operation.clone();
         let is_ahead = |other: &VolumeOperation| {

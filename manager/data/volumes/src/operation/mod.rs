@@ -43,7 +43,8 @@ use crate::{
 
 /// The interval at which jobs are checked for tasks that wait for a lock.
 const JOB_INTERVAL: Duration = Duration::from_secs(1);
-/// Short, because services may be stopped meanwhile.
+/// The backoff after a failed step of an operation. It is short, because services may be stopped
+/// meanwhile.
 const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
 
 pub async fn run_all(volumes: &Volumes, mut rng: StdRng) {

@@ -74,7 +74,7 @@ impl Runner {
         self.await_start(is_resumed).await
     }
 
-    /// An interrupted copy begins again, and the tasks run meanwhile.
+    /// Returns an interrupted copy to its first phase, so that the tasks run until it is retried.
     pub async fn reset(&mut self) -> Result<()> {
         self.write(|tx, operation| match (operation.kind(), operation.phase()) {
             (Kind::Move | Kind::Snapshot, Phase::Copying | Phase::Stopping | Phase::Stopped) => {
@@ -257,7 +257,7 @@ async fn cancelled(store: Store, key: Vec<String>) {
     }
 }
 
-/// A job or an update that uses the volumes, and that will end by itself.
+/// Describes a job or an update that is using the volumes, and that will end by itself.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<String> {
     let mut tasks = tasks_on(tables, &operation.volumes, &operation.node_id)
         .filter(|task| is_alive(task) && is_on_worker(task));

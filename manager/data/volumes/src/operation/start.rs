@@ -34,7 +34,8 @@ const MONITOR_TIME: Duration = Duration::from_secs(5);
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a task may take to pass its health check.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// A task may exit because it needs another one that is still starting.
+/// How long crashes are tolerated during the start. A task may exit because it needs another one
+/// that is still starting.
 const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The engine's words for a container that has not run.
 const NOT_STARTED: &str = "starting container failed";
@@ -46,7 +47,8 @@ struct Obstacle {
 }
 
 impl Runner {
-    /// `is_resumed` says that tasks may have come and gone unseen.
+    /// Waits for the tasks to start on the target. `is_resumed` means that tasks may have started
+    /// and ended unobserved.
     pub(super) async fn await_start(&mut self, is_resumed: bool) -> Result<()> {
         let (since, mut running_since) = (Instant::now(), None);
         // The tasks that the target may have run. They are remembered, because ended ones can be

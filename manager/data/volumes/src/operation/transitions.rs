@@ -86,8 +86,8 @@ pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     unlock(tx, operation, Phase::Starting)
 }
 
-/// After a failure between the commits of several volumes, they may have data of different times.
-/// Their tasks wait until a restore has succeeded.
+/// Makes the volumes' tasks wait for a successful restore if an import of several volumes fails
+/// while committing. The volumes may then have data from different times.
 pub fn await_whole_import(tx: &mut Tx, operation: &VolumeOperation) -> Result<()> {
     let is_committing = (operation.kind(), operation.phase()) == (Kind::Import, Phase::Stopped);
     if !is_committing || operation.changes_node() || operation.volumes.len() < 2 {

@@ -117,7 +117,8 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
     Ok(users)
 }
 
-/// A host path has no pin that would bring a task back to it.
+/// Checks that a task that is stopped for a host path will restart on the same node. A host path
+/// has no pin that would bring it back.
 fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperation) -> Result<()> {
     let is_stopped_for = |path: &str| {
         operation.volumes.iter().any(|name| skep_objects::data_names::contains(name, path))
@@ -139,7 +140,8 @@ fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperati
     }
 }
 
-/// A backup does not wait for the operator, because the other backups of its node wait for it.
+/// Returns the error for a service whose update has not ended. A backup does not wait for the
+/// operator, because that would block the node's other backups.
 fn unfinished_update(user: &User, operation: &VolumeOperation) -> VolumeError {
     let (advice, needs_operator) = match UpdatePhase::of(&user.service) {
         UpdatePhase::AwaitsPromotion => ("promote or abort its canaries", true),

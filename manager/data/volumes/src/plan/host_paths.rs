@@ -16,7 +16,8 @@ use crate::{
 };
 
 impl Volumes {
-    /// Otherwise the tasks would be stopped, and then wait on the target.
+    /// Checks that the target of a move has the host paths that the tasks need. Otherwise they
+    /// would be stopped, and then wait on the target.
     pub(super) async fn check_host_paths(&self, operation: &VolumeOperation) -> Result<()> {
         if !operation.changes_node() {
             return Ok(());

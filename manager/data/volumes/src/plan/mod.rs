@@ -102,7 +102,7 @@ impl Volumes {
     }
 }
 
-/// An operation that stays on its node.
+/// Creates an operation whose source and target are the same node.
 pub fn new(tables: &Tables, kind: Kind, volumes: Vec<String>, node_id: &str) -> VolumeOperation {
     let (users, host) = (users::of_volumes(tables, &volumes, node_id), hostname(tables, node_id));
     VolumeOperation {

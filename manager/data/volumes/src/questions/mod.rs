@@ -29,7 +29,8 @@ enum Work {
     PassedTrial(String),
 }
 
-/// Never returns; safe to drop.
+/// Handles the tasks that are waiting for a node's answer about their data. Never returns, and is
+/// safe to drop.
 pub async fn run(volumes: &Volumes) {
     let mut workers = Workers::new(Activity::VolumeOperations, BACKOFF);
     let rejections = Rejections::default();

@@ -11,9 +11,11 @@ use skep_placement::Question;
 use skep_proto::swarmkit::Task;
 use tokio::time::Instant;
 
-/// After this time a node gets another trial: somebody may have created the path.
+/// How long a node's rejection is remembered. After that the node is tried again, because somebody
+/// may have created the path.
 const REJECTION_TIME: Duration = Duration::from_secs(10 * 60);
-/// Bounds the memory. A rejection that is forgotten costs one more trial.
+/// The maximum number of remembered rejections, to bound memory. Forgetting one costs one more
+/// trial.
 const REJECTIONS_MAX: usize = 10_000;
 
 /// A service, the version of its spec, and a node.

@@ -23,9 +23,9 @@ use crate::{
     nodes::has_skepd,
 };
 
-/// A node that takes longer counts as silent. Tasks wait meanwhile.
+/// The timeout after which a node counts as silent. It is short, because tasks are waiting.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Nodes that are asked at a time.
+/// The maximum number of nodes that are asked concurrently.
 const QUESTIONS_MAX: usize = 128;
 
 /// The answers about one list of paths. Each node is asked once.
@@ -51,7 +51,7 @@ impl Survey {
         self.answers.extend(answers);
     }
 
-    /// A candidate with its answer.
+    /// Combines a candidate node with its answer.
     pub fn host(&self, Candidate { node, fits, tasks }: &Candidate) -> Host {
         Host {
             id: node.id.clone(),

@@ -32,7 +32,7 @@ use crate::{
     pins::check_idle,
 };
 
-/// Bounds the records that a user can create without any volume.
+/// The maximum number of a stack's file lists, which a user can create without any volume.
 const LISTS_MAX: usize = 1_000;
 const TOO_MANY: &str = "the project has too many files in volumes; put some into images";
 const FRAME_BYTES: usize = 256 << 10;
@@ -60,7 +60,8 @@ struct Lists<'f> {
 }
 
 impl Volumes {
-    /// `contents` has the changed files, by their paths. With a conflict, nothing is changed.
+    /// Merges files into a volume. `contents` has the changed files, by path. If there is a
+    /// conflict, nothing is changed.
     pub async fn merge_files(
         &self,
         request: &MergeFilesRequest,
@@ -311,7 +312,8 @@ impl Volumes {
     }
 }
 
-/// A client before 0.7 does not know which paths are data, and would merge its files into them.
+/// Refuses changes to data paths from a client before 0.7. Such a client does not know which paths
+/// are data, and would merge its files into them.
 fn check_older_client(
     current: &VolumeFiles,
     wanted: &VolumeFiles,
@@ -331,7 +333,7 @@ fn check_older_client(
     Ok(())
 }
 
-/// A simulated node has no files, so each change succeeds.
+/// Returns the outcome on a simulated node, which has no files, so that every change succeeds.
 fn simulated(changes: &[Change]) -> Outcome {
     let files = changes.iter().filter(|change| matches!(change.kind(), Kind::File | Kind::Link));
     let written = files.map(|change| change.path.clone()).collect();

@@ -18,7 +18,7 @@ use skep_store::Tables;
 pub use self::files::MergeOptions;
 use crate::{Volumes, operation::tasks_on};
 
-/// Nodes that are asked at a time.
+/// The maximum number of nodes that are asked concurrently.
 const QUESTIONS_MAX: usize = 32;
 
 impl Volumes {
@@ -38,7 +38,8 @@ impl Volumes {
         Vec::from_iter(BTreeSet::from_iter(removed.map(|kept| kept.name)))
     }
 
-    /// In doubt a volume has data. An empty one that no task has had is what a seed may leave.
+    /// Returns the volume's name if this copy has or had data, or if that is in doubt. An empty
+    /// volume that no task has used does not count, because a seed may leave one behind.
     async fn name_if_used(&self, [name, node_id]: [String; 2]) -> Option<String> {
         let view = self.store.view();
         let pin = pins::get(&view, &name, &node_id);

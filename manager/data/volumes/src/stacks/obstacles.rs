@@ -31,13 +31,14 @@ use crate::{
     operation::tasks_on,
 };
 
-/// A larger swarm asks only so many nodes: first those that have one of the volumes.
+/// The maximum number of nodes to ask. Those that have one of the volumes come first.
 const NODES_MAX: usize = 100;
 const NAMES_MAX: usize = 1_000;
 const OBSTACLES_MAX: usize = 10;
 
 impl Volumes {
-    /// A sentence for each obstacle. A node that does not answer has none.
+    /// Returns a sentence for each obstacle to a stack's deployment. A node that does not answer
+    /// contributes none.
     pub async fn obstacles(
         &self,
         request: &ListStackObstaclesRequest,

@@ -39,13 +39,15 @@ use crate::{
     questions::survey::Survey,
 };
 
-/// Bounds the records that a user can create without any service.
+/// The limit on seeded volumes, whose records a user can create without any service.
 const VOLUMES_MAX: usize = 1_000;
-/// Bounds the work of choosing a node, and the command for it.
+/// The maximum length of a list in a seed request. It bounds the work of choosing a node, and the
+/// size of the node's command.
 const LIST_MAX: usize = 1_000;
 
 impl Volumes {
-    /// Never replaces data. `archive` must end with an error if it is incomplete.
+    /// Fills a new volume from `archive`. Never replaces existing data. `archive` must end with an
+    /// error if it is incomplete.
     pub async fn seed(
         &self,
         request: &SeedVolumeRequest,

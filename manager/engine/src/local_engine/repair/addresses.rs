@@ -74,7 +74,8 @@ impl Addresses {
         ip_of(addr).is_some_and(|ip| self.own.former.contains(&ip))
     }
 
-    /// Behind NAT, the engine reaches its own daemon over loopback.
+    /// Returns whether this is the local daemon at a loopback address, which is how the engine
+    /// reaches it behind NAT.
     fn is_local(&self, node_id: &str, addr: &str) -> bool {
         node_id == self.daemon_id && ip_of(addr).is_some_and(|ip| ip.is_loopback())
     }

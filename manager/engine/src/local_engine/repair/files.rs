@@ -28,7 +28,8 @@ impl EngineFiles {
         EngineFiles { data_folder: data_folder.to_owned() }
     }
 
-    /// `None` if it cannot be read, as by a daemon in a container. Nothing is repaired then.
+    /// Reads the engine's certificate. Returns `None` if it cannot be read, for example by a daemon
+    /// in a container. Nothing is repaired then.
     pub async fn certificate(&self) -> Option<Certificate> {
         let pem = tokio::fs::read(self.data_folder.join(CERTIFICATE_FILE)).await.ok()?;
         Certificate::from_pem(&pem).ok()?.into_iter().next()

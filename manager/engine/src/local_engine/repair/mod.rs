@@ -117,7 +117,8 @@ impl Repair {
         Ok(true)
     }
 
-    /// An engine with a session is left alone, whatever its certificate says.
+    /// Returns the fault of an engine whose certificate is not valid at the current date, or was
+    /// replaced. An engine with a session is left alone, whatever its certificate says.
     fn date_fault(
         &self,
         node: &Node,

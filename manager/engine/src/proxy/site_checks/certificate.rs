@@ -19,7 +19,8 @@ use x509_parser::{
 /// The policies of the CA/Browser Forum. A public CA names one of them in each certificate.
 const PUBLIC_POLICIES: &str = "2.23.140.1.";
 
-/// `chain` begins with the leaf.
+/// Returns what is wrong with a served certificate chain, if anything. `chain` begins with the
+/// leaf.
 pub fn fault(
     chain: &[CertificateDer<'_>],
     name: &ServerName<'_>,

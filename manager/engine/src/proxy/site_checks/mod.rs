@@ -31,9 +31,9 @@ use self::{
 };
 use crate::{net_namespace, published_ports::Uplink};
 
-/// Each open request has a thread.
+/// The maximum number of concurrent requests, each of which takes a thread.
 const OPEN_REQUESTS_MAX: usize = 8;
-/// Any long time will do: new work wakes the loop.
+/// How long the loop sleeps when nothing is due. Any long time will do, because new work wakes it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The proxy through which the requests go.
@@ -101,7 +101,7 @@ impl SiteChecks {
         target.is_some_and(|target| target.container["Id"] == container_id && target.ports == ports)
     }
 
-    /// Without a target, nothing is requested or reported.
+    /// Sets the proxy to check. Without a target, nothing is requested or reported.
     pub fn set_target(&self, target: Option<Target>) {
         let mut state = self.state.lock();
         if state.target.is_some() || target.is_some() {

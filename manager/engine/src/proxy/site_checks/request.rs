@@ -13,7 +13,7 @@ use skep_proto::skep::{SiteCheck, SiteFailure, site_check::Certificate, site_fai
 
 use super::certificate;
 
-/// Visitors wait about this long.
+/// The timeout for a site's response. Visitors wait about this long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The proxy is on this machine, or on another node behind an ingress port.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,8 +29,8 @@ const USER_AGENT: &str = "skep-site-check";
 
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
-/// A connection to the published port, if a TLS server answers there. The engine itself accepts
-/// connections to a port that lacks its NAT rule, and then stays silent.
+/// Connects to the published port, if a TLS server answers there. If the port lacks its NAT rule,
+/// the engine itself accepts the connection and then stays silent.
 pub fn connect_published(addr: SocketAddr, name: &str) -> Option<Stream> {
     let name = ServerName::try_from(name.to_owned()).ok()?;
     let mut stream = connect(addr, name, HANDSHAKE_TIMEOUT).ok()?;

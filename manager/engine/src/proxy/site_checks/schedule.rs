@@ -11,14 +11,14 @@ use skep_proto::skep::{
 };
 use tokio::time::Instant;
 
-/// Traefik needs a moment to read a new route.
+/// The delay before the first check of a new route, which Traefik needs a moment to load.
 const FIRST_DELAY: Duration = Duration::from_secs(4);
 /// The interval between checks of a working site. Together with the confirmation and the
 /// notification delay, a site that hangs is reported within 100 s.
 const INTERVAL: Duration = Duration::from_secs(50);
-/// After a failure that is not reported yet …
+/// The delay before the next check after a failure that is not reported yet.
 const RETRY_DELAY: Duration = Duration::from_secs(4);
-/// … and after one that is.
+/// The interval between checks of a site whose failure has been reported.
 const FAILING_INTERVAL: Duration = Duration::from_secs(10);
 /// The confirmation delay while the proxy may be ordering a certificate itself.
 const ORDER_DELAY: Duration = Duration::from_secs(5 * 60);
@@ -29,7 +29,7 @@ const WRONG_DATE_PERIOD: Duration = Duration::from_secs(2 * 60);
 const ROUTINE_GAP: Duration = Duration::from_secs(3);
 /// The time between any two requests.
 const GAP: Duration = Duration::from_millis(250);
-/// Bounds the node's report.
+/// The maximum number of failures in the node's report.
 const REPORTED_MAX: usize = 200;
 
 #[derive(Default)]
@@ -75,7 +75,8 @@ impl Site {
 }
 
 impl Schedule {
-    /// A name whose route has changed is requested soon, and keeps its failure until then.
+    /// Replaces the list of checks. A name whose route has changed is checked soon, and keeps its
+    /// failure until then.
     pub fn replace(&mut self, checks: Vec<SiteCheck>, now: Instant) {
         let mut before = std::mem::take(&mut self.sites);
         for check in checks {

@@ -32,7 +32,8 @@ use super::{Volumes, streams::blocking};
 
 /// The reports also tell the manager that the node is alive.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// A fast disk does not fill its reserve in this time.
+/// The interval between checks of the free space. Even a fast disk does not fill its reserve in
+/// this time.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
 type Done<T = ()> = Result<T, Status>;

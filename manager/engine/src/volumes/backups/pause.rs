@@ -34,7 +34,7 @@ use crate::volumes::{
 
 /// The most rounds while the tasks run.
 const LIVE_ROUNDS_MAX: usize = 4;
-/// After a round this short, another one would not shorten the pause.
+/// The duration of a copy round below which another round would not shorten the pause.
 const SHORT_ROUND: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 256 << 10;
 

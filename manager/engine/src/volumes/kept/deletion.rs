@@ -10,9 +10,11 @@ use tracing::{debug, info};
 use super::{Kept, KeptVolumes, description::now_millis, folders};
 use crate::{local_engine::unit, volumes::streams::blocking};
 
-/// Short, because a container can fill the rest of a disk in a few seconds.
+/// The interval between checks of the free space. It is short, because a container can fill the
+/// rest of a disk in a few seconds.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
-/// Measured by the monotonic clock, so that a wrong time of day can be corrected first.
+/// The delay between the expiry of kept data and its deletion. It uses the monotonic clock, so that
+/// a wrong date can be corrected first.
 const EXPIRY_DELAY: Duration = Duration::from_secs(6 * 60 * 60);
 
 impl KeptVolumes {
@@ -68,7 +70,7 @@ impl KeptVolumes {
         self.delete_oldest_while(is_full_after_sync).await;
     }
 
-    /// While the result is held, nothing is deleted for lack of room.
+    /// Returns a guard that prevents kept data from being deleted to free space.
     pub async fn protect(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.making_room.lock().await
     }
@@ -108,7 +110,8 @@ impl KeptVolumes {
     }
 }
 
-/// Some file systems show the space of deleted files as free only after a sync.
+/// Returns whether the disk is still full after a sync. Some file systems show the space of deleted
+/// files as free only then.
 fn is_full_after_sync(folder: &Path) -> io::Result<bool> {
     if !is_full(folder)? {
         return Ok(false);

@@ -8,7 +8,7 @@ use skep_proto::{prost_types::Timestamp, skep::KeptData};
 
 use crate::volumes::docker::{Labels, Volume};
 
-/// A week is long enough to notice a mistake after a weekend or a holiday.
+/// How long data is kept. A week is long enough to notice a mistake after a weekend or a holiday.
 const KEEP_MILLIS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 /// This is stored on the disk, so new fields need defaults.

@@ -19,7 +19,7 @@ use super::description::Description;
 const RECORD_FILE: &str = "skep-kept";
 /// The name of the record while the data is being deleted.
 const DELETED_FILE: &str = "skep-kept.deleted";
-/// Bounds the labels of the two volumes in a record.
+/// The maximum size of a record, which includes the labels of two volumes.
 const RECORD_BYTES_MAX: u64 = 4 << 20;
 
 #[derive(Serialize, Deserialize)]
@@ -70,7 +70,8 @@ pub fn exchange(kept: &Path, present: &Path) -> io::Result<()> {
     })
 }
 
-/// A plain rename replaces only an empty folder, but works on every file system.
+/// Moves a folder onto an empty one, and recreates the source as an empty folder. A plain rename
+/// replaces only an empty folder, but works on every file system.
 pub fn move_to_empty(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // Some engines do not remove a volume without its folder.

@@ -30,9 +30,11 @@ use super::{
 };
 
 const PREFIX: &str = "skep-kept-";
-/// Tells people whose data it is. A power cut can lose labels, so nothing reads it.
+/// The label that tells people whose data a kept volume holds. No code reads it, because a power
+/// cut can lose labels.
 const LABEL: &str = "skep.kept-of";
-/// Bounds a report and an answer. Older data is listed when newer data is gone.
+/// The maximum number of entries in a report or an answer. Older data is listed once newer data is
+/// gone.
 const LISTED_MAX: usize = 1_000;
 
 /// One kept volume.
@@ -102,7 +104,7 @@ impl KeptVolumes {
         KeptVolumes { docker, state, making_room, has_data }
     }
 
-    /// All kept volumes: first the leftovers, and then the oldest.
+    /// Lists all kept volumes: the leftovers first, and then the others from the oldest on.
     pub async fn list(&self) -> Result<Vec<Kept>, Status> {
         let volumes = self.docker.volumes().await?;
         self.among(&volumes).await

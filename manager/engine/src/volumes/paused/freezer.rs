@@ -12,7 +12,8 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 /// The files that control a cgroup of version 1, and one of version 2.
 const V1_FILE: &str = "freezer.state";
 const V2_FILE: &str = "cgroup.freeze";
-/// A process freezes when its system call returns, which mostly takes microseconds.
+/// The interval for polling the freezer's state. A process freezes when its system call returns,
+/// which mostly takes microseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The file that freezes a cgroup.

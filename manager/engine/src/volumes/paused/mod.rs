@@ -34,13 +34,14 @@ use super::{
 };
 use crate::pace::Pace;
 
-/// Each file has the engine's socket, and then a line for each container: its ID, and the path of
-/// its freezer if it has one. Its pause holds a lock on it. A reboot ends all pauses, and empties
-/// the folder.
+/// The folder with one file for each pause, which holds a lock on its file. A file has the engine's
+/// socket, and then a line for each container: its ID, and the path of its freezer if it has one. A
+/// reboot ends all pauses, and empties the folder.
 const LISTS_FOLDER: &str = "/run/skep/paused";
 const LIST_PREFIX: &str = "pause-";
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Backups with the default limit have ended their pause long before.
+/// How long a task must be paused before that is reported. Backups with the default limit end their
+/// pause long before.
 const REPORT_DELAY: Duration = Duration::from_secs(30);
 
 /// Dropping it ends the pause.
@@ -191,8 +192,8 @@ async fn resume_abandoned_in(folder: &Path) {
 }
 
 impl Volumes {
-    /// An engine reports a paused container as a running task. `since` has the time at which each
-    /// task was first seen paused.
+    /// Reports the tasks that have been paused for long, which the engine reports as running.
+    /// `since` has the time at which each task was first seen paused.
     pub(super) async fn report_paused(&self, since: &mut BTreeMap<String, Instant>, pace: &Pace) {
         let Ok(paused) = self.docker.containers_with(&json!({ "status": ["paused"] })).await else {
             return;

@@ -25,7 +25,8 @@ pub use finding::Finding;
 use networks::Networks;
 use objects::Holders;
 
-/// All that does not agree in these tables, those that are worth a look first.
+/// Returns all inconsistencies in the allocations of these tables. Those that may be transient come
+/// last.
 pub fn audit(tables: &Tables) -> Vec<Finding> {
     let mut findings = Vec::new();
     let networks = Networks::of(tables, &mut findings);
@@ -37,7 +38,7 @@ pub fn audit(tables: &Tables) -> Vec<Finding> {
     findings
 }
 
-/// An ingress port is one service's.
+/// Reports ingress ports that more than one service holds.
 fn ports(tables: &Tables, findings: &mut Vec<Finding>) {
     let mut held: BTreeMap<(i32, u32), ServiceId> = BTreeMap::new();
     for service in tables.all::<Service>() {

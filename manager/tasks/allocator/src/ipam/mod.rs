@@ -112,7 +112,7 @@ pub struct Ipam {
 }
 
 impl Ipam {
-    /// Without networks. `pools` are for networks that name no subnet.
+    /// Creates an allocator without networks. `pools` are for networks that name no subnet.
     pub fn new(pools: DefaultPools) -> Ipam {
         Ipam {
             space: AddressSpace::new(pools),
@@ -285,7 +285,8 @@ impl Ipam {
         self.networks.keys().copied()
     }
 
-    /// All that is held in a network, gateways and reservations too, by subnet and address.
+    /// Returns all allocated addresses of a network, including gateways and reservations, ordered
+    /// by subnet and address.
     pub fn held(&self, network: &NetworkId) -> impl Iterator<Item = (IpAddr, Owner)> + '_ {
         self.networks.get(network).into_iter().flatten().flat_map(Addresses::held)
     }

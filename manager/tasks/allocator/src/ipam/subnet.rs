@@ -135,7 +135,7 @@ impl Addresses {
         self.held.get(&number(address)).copied()
     }
 
-    /// All that is held, by address.
+    /// Returns all allocated addresses with their owners, in order.
     pub fn held(&self) -> impl Iterator<Item = (IpAddr, Owner)> + '_ {
         self.held.iter().map(|(number, owner)| (address(self.family(), *number), *owner))
     }

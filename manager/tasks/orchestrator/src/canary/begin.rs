@@ -20,7 +20,8 @@ use crate::{
     update::report::IN_PROGRESS,
 };
 
-/// An update that is replaced sooner counts as a step of its own, as in a script.
+/// How long an update must have run to count as stuck when it is replaced. One that is replaced
+/// sooner counts as a step of its own, as in a script.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a new spec is refused.

@@ -161,7 +161,7 @@ impl ServiceMoves {
         }
     }
 
-    /// A move begins.
+    /// Records that a move of the slot has begun.
     pub(crate) fn begin(&mut self, slot: Slot) {
         self.moving.insert(slot);
     }
@@ -184,7 +184,7 @@ fn update_wait(tables: &Tables, service: &Service) -> Option<MoveWait> {
     }
 }
 
-/// Since when the task runs, on a node that keeps it.
+/// Returns since when the task has been running, unless its node is unavailable.
 fn running_since(tables: &Tables, task: &Task) -> Option<UnixMicros> {
     let runs = is_alive(task) && state(task) == TaskState::Running as i32;
     let status = task.status.as_ref().filter(|_| runs && !is_unavailable(node_of(task, tables)));

@@ -34,8 +34,8 @@ struct Returns {
 }
 
 impl Returns {
-    /// A new leader does not know which nodes came back recently, so all count. If the tasks are
-    /// spread evenly, nothing moves.
+    /// Treats all nodes that accept tasks as just returned, because a new leader does not know
+    /// which ones came back recently. If the tasks are spread evenly, nothing moves.
     fn of(tables: &Tables, now: SystemTime) -> Returns {
         let accepting = tables.all::<Node>().filter(|node| node_accepts_tasks(node));
         let mut returns = Returns::default();
@@ -121,7 +121,8 @@ fn services_to_spread(tables: &Tables) -> Vec<ServiceId> {
     services
 }
 
-/// A refused write is not repeated: the next leader looks again, and so does the next return.
+/// Plans moves that rebalance the services. A refused write is not retried, because the next leader
+/// checks again, as does the next return of a node.
 async fn spread_evenly(store: &Store, now: SystemTime) {
     let view = store.view();
     let services = services_to_spread(&view);

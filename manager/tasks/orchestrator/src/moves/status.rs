@@ -47,7 +47,7 @@ pub struct MoveReport<'a> {
 }
 
 impl<'a> MoveReport<'a> {
-    /// About these tables.
+    /// Creates a report on the moves in these tables.
     pub fn new(tables: &'a Tables, now: Timestamp) -> MoveReport<'a> {
         MoveReport { tables, now: now.into(), services: BTreeMap::new() }
     }

@@ -303,8 +303,8 @@ fn new_tasks<'t>(tables: &'t Tables, service: &Service) -> Option<Vec<&'t Task>>
     Some(tasks.filter(is_new).collect())
 }
 
-/// A canary that has failed in this step, if more have than the update tolerates. Canaries are
-/// monitored while they hold.
+/// Returns a canary that failed in this step, if more have failed than the update tolerates.
+/// Canaries are monitored for as long as they hold.
 fn failure(
     service: &Service,
     canary: &CanaryUpdate,

@@ -83,7 +83,8 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// An update to this version of the spec. `announce`: its start has to be reported.
+    /// Creates an update to this version of the spec. `announce` means that its start must be
+    /// reported.
     pub(super) fn new(version: Option<Version>, plan: UpdatePlan, announce: bool) -> Update {
         Update {
             version,
@@ -242,7 +243,7 @@ impl Update {
         }
     }
 
-    /// A starting task was moved to another node. The new task takes its slot.
+    /// Tracks the task `to` in place of the slot's starting task, which was moved to another node.
     pub(crate) fn moved(&mut self, slot: Slot, to: TaskId) {
         if let Some(phase @ Phase::Starting(_)) = self.in_change.get_mut(&slot) {
             let Phase::Starting(from) = std::mem::replace(phase, Phase::Starting(to)) else {

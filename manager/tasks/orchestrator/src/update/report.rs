@@ -123,7 +123,8 @@ pub(super) fn fail(
     store(tx, service)
 }
 
-/// A failure in words. A task that looks for a node did not fail, but never can start.
+/// Describes a task's failure for the update status. A pending task has not failed but can never
+/// start, so it gets advice too.
 pub(super) fn failure_of(tx: &Tables, id: TaskId) -> String {
     let failure = format!("failure or early termination of task {id}");
     match tx.get::<Task>(&id) {

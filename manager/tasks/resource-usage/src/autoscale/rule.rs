@@ -27,7 +27,8 @@ pub fn needed(current: u64, unmeasured: u64, load: f64) -> u64 {
 pub struct Stabilizer(VecDeque<(Instant, u64)>);
 
 impl Stabilizer {
-    /// Nothing is known of the time before, so the `current` replicas stay for one window.
+    /// Creates a stabilizer. Earlier results are unknown, so the `current` replicas stay for one
+    /// window.
     pub fn new(now: Instant, current: u64) -> Stabilizer {
         Stabilizer([(now, current)].into())
     }

@@ -19,7 +19,7 @@ use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tx, UpdateErr
 use skep_work::Activity;
 use tokio::time::sleep;
 
-/// SwarmKit's reason for it.
+/// SwarmKit's error text for a rejected task.
 pub const REJECTED_ERR: &str = "assigned node no longer meets constraints";
 /// Pause before a retry after a refused write.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

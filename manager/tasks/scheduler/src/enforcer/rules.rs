@@ -77,7 +77,7 @@ struct Room {
 }
 
 impl Room {
-    /// `None` for a node that reports no resources, which is not checked.
+    /// Returns the node's total resources, or `None` if it reports none and so is not checked.
     fn of(node: &Node) -> Option<Room> {
         let all = node.description.as_ref()?.resources.as_ref()?;
         Some(Room {

@@ -44,7 +44,7 @@ pub struct GenericPool {
 }
 
 impl GenericPool {
-    /// Everything that a node reports.
+    /// Creates a pool of all the generic resources that a node reports.
     pub fn of(reported: &[GenericResource]) -> GenericPool {
         let mut pool = GenericPool::default();
         reported.iter().for_each(|resource| pool.add(resource));

@@ -28,7 +28,8 @@ pub(super) struct RoomNeeded {
 }
 
 impl RoomNeeded {
-    /// `None` if the task needs no room, as most do.
+    /// Returns the resources and ports that a task needs on the node, or `None` if it needs none,
+    /// like most tasks.
     pub(super) fn of(
         sample: &Arc<Task>,
         requirements: &Arc<Requirements>,
@@ -59,7 +60,7 @@ impl Rooms {
         })
     }
 
-    /// A task is planned.
+    /// Reserves the resources of one more planned task.
     pub(super) fn take(&mut self, arc: usize, needed: &RoomNeeded) {
         self.count += 1;
         // No stored task has such an id.

@@ -125,8 +125,8 @@ impl Volumes {
         self.put(id, Some(volume.into()));
     }
 
-    /// A volume for each mount on this node. Of the tasks there, only those in `node` count, so a
-    /// successor can share the volumes of its predecessor.
+    /// Chooses a volume for each mount on this node. Only the tasks listed in `node` count as
+    /// users, so a successor can share the volumes of its predecessor.
     pub fn choose<'m>(
         &self,
         requirements: &'m Requirements,

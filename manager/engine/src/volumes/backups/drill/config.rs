@@ -38,8 +38,8 @@ pub struct Check {
 }
 
 impl Check {
-    /// A failure inside a pipe counts, apart from a write to a reader such as `grep -q` that has
-    /// ended. All output is kept.
+    /// Builds the check that runs the user's command, and keeps all its output. A failure inside a
+    /// pipe counts, except a write to a reader that has ended, such as `grep -q`.
     pub fn of_command(command: &str) -> Option<Check> {
         if command.is_empty() {
             return None;
@@ -109,7 +109,8 @@ pub fn without_program(command: &DrillCommand) -> DrillCommand {
     command
 }
 
-/// `binds` are further read-only files, in the form of `docker run --volume`.
+/// Builds the engine's configuration for the drill's container. `binds` are further read-only
+/// files, in the form of `docker run --volume`.
 pub fn of_container(
     command: &DrillCommand,
     restored: &Restored,

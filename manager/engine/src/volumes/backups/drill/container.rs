@@ -34,11 +34,12 @@ use crate::volumes::{
 /// The label of a drill's container. Its value is the name of the drill's temporary volume.
 const LABEL: &str = "skep.drill";
 const NAME_PREFIX: &str = "skep-drill-";
-/// Secrets stay in memory, as those of tasks do.
+/// The folder for a drill's secrets. It is in memory, like the secrets of tasks.
 const SECRETS_FOLDER: &str = "/dev/shm";
 const LOG_LINES: u32 = 5;
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// A database that is killed after this time recovers from its log when it starts.
+/// The grace period for stopping the container. A database that is killed after it recovers from
+/// its log when it starts.
 const STOP_SECONDS: u32 = 60;
 
 /// The outcome of running a command in the drill's container.

@@ -37,9 +37,11 @@ use super::{Done, ROOM_INTERVAL, details, unreadable};
 use crate::volumes::{Volumes, docker::encoded, streams::blocking, transfers::Transfer};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A loaded dump takes about twice its size, beside the dump itself.
+/// The disk space needed to load a dump, as a multiple of its size. The loaded data takes about
+/// twice its size, besides the dump itself.
 const DUMP_ROOM_FACTOR: u64 = 3;
-/// A drill ends before the disk reaches its reserve, at which the node would delete kept data.
+/// The free space above the disk's reserve at which a drill ends. At the reserve, the node would
+/// delete kept data.
 const ROOM_MARGIN_BYTES: u64 = 64 << 20;
 
 enum Outcome {

@@ -42,8 +42,8 @@ use tracing::{debug, info};
 use crate::Deployer;
 
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// A lease ends when this many checks have found it not renewed, which is after 30 to 35 s.
-/// Counting checks leaves out the time in which the leader has stalled.
+/// The number of checks without a renewal after which a lease expires, which takes 30 to 35 s.
+/// Counting checks, not time, ignores periods in which the leader stalled.
 const MISSED_CHECKS_MAX: u32 = 7;
 /// The longest wait for a change of the task, and so the interval at which a lease is renewed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ const KEY_LENGTH_MAX: usize = 16;
 /// Bounds the record of a deployment.
 const RUN_IMAGES_MAX: usize = 100;
 
-/// For each job by its ID, the checks since its lease was renewed.
+/// The number of checks since each job's lease was last renewed, by job ID.
 pub(crate) type Leases = Mutex<HashMap<String, u32>>;
 
 impl Deployer {
@@ -275,7 +275,8 @@ fn task_of<'t>(tables: &'t Tables, job_id: &str) -> Result<Option<&'t Task>, Con
     Ok(tasks_of(tables, job).max_by_key(|task| created_at(task)))
 }
 
-/// The spec has the registry credentials.
+/// Returns a copy of the task with only its identity and state. The spec is left out because it
+/// contains registry credentials.
 fn brief(task: &Task) -> Task {
     Task {
         id: task.id.clone(),

@@ -54,12 +54,14 @@ impl<'t> Traefiks<'t> {
         self.are_proxies && !self.options.iter().any(|options| options.has_resolver(resolver))
     }
 
-    /// Such a resolver takes all requests for challenges, also those for Skep's.
+    /// Returns whether any Traefik has a resolver for HTTP challenges. Such a resolver intercepts
+    /// all challenge requests, including Skep's.
     pub fn answer_challenges(&self) -> bool {
         self.options.iter().any(|options| options.has_challenge("httpchallenge"))
     }
 
-    /// How to make a proxy of the operator's Traefik.
+    /// Returns advice on how to turn the operator's own Traefik into a Skep proxy, unless it
+    /// already is one.
     pub fn first_step(&self) -> Option<String> {
         let (service, options) = self.iter().next().filter(|_| !self.are_proxies)?;
         Some(format!(
@@ -69,7 +71,9 @@ impl<'t> Traefiks<'t> {
         ))
     }
 
-    /// A Traefik on the host's network publishes nothing, and a router may forward another port.
+    /// Returns whether all Traefiks publish ports, but none has port 80. One that publishes nothing
+    /// may be on the host's network. The target port counts too, because a router may forward
+    /// another port.
     fn lack_http_port(&self) -> bool {
         let lacks_it = |service: &&Service| {
             let held = Vec::from_iter(ports::held(service));
@@ -139,8 +143,8 @@ pub fn wildcard_advice(name: &str) -> String {
     format!("{ADD_ZONE}, and run \"skep certificate order '{name}'\"")
 }
 
-/// The names of routers with TLS for which Skep has no certificate, and nobody is known to order
-/// one. Each comes with its service.
+/// Returns the host names of TLS routers for which Skep has no certificate and nothing else is
+/// known to order one, each with its service.
 pub fn names_without_certificate(tables: &Tables, now: i64) -> BTreeMap<String, &Service> {
     let (sites, mut found) = (Sites::of(tables), BTreeMap::new());
     let options = &sites.traefiks.options;

@@ -41,7 +41,8 @@ pub fn check(tables: &Tables, new: &IssuedCertificate, now: i64) -> Result<Optio
     Ok(Some(Incomplete::Doubtful(format!("{what}, so visitors may get a warning; {advice}"))))
 }
 
-/// A self-signed certificate is its own issuer.
+/// Returns whether the chain includes the leaf's issuer. A self-signed certificate is its own
+/// issuer.
 fn has_issuer(issued: &IssuedCertificate) -> bool {
     let ders = Vec::from_iter(CertificateDer::pem_slice_iter(issued.chain.as_bytes()).flatten());
     let parsed = ders.iter().filter_map(|der| Some(parse_x509_certificate(der).ok()?.1));
@@ -49,7 +50,8 @@ fn has_issuer(issued: &IssuedCertificate) -> bool {
     chain.first().is_some_and(|leaf| chain.iter().any(|other| has_signed(other, leaf)))
 }
 
-/// The name decides if the algorithm of the signature is not supported.
+/// Returns whether `issuer` has signed `leaf`. If the signature algorithm is not supported, only
+/// the issuer's name is compared.
 fn has_signed(issuer: &X509Certificate<'_>, leaf: &X509Certificate<'_>) -> bool {
     let verified = leaf.verify_signature(Some(issuer.public_key()));
     issuer.subject().as_raw() == leaf.issuer().as_raw()

@@ -7,7 +7,7 @@ use tonic::Status;
 
 const TEXT_CHARS_MAX: usize = 400;
 
-/// Why something was not done with a certificate.
+/// The error of an operation on a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpsError {
     #[error("no such certificate: {0} (see 'skep certificate ls')")]
@@ -42,7 +42,7 @@ pub fn invalid(why: impl ToString) -> HttpsError {
     HttpsError::Invalid(why.to_string())
 }
 
-/// Another server's text, as it is stored.
+/// Truncates another server's text and removes its control characters, for storage.
 pub fn short(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TEXT_CHARS_MAX).collect()
 }

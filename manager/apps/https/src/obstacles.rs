@@ -74,7 +74,8 @@ pub fn router_obstacle(
     .then(|| format!("no Traefik router has this name; add Host(`{name}`) to the rule"))
 }
 
-/// Only the options of a Traefik without a configuration file can be checked.
+/// Describes a missing or ignored option of a proxy. Only the options of a Traefik without a
+/// configuration file can be checked.
 fn missing_option(sites: &Sites<'_>) -> Option<String> {
     sites.traefiks.iter().filter(|_| !sites.proxies.is_empty()).find_map(|(proxy, options)| {
         let name = names::service(proxy);
@@ -126,7 +127,8 @@ fn find_proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
     ))
 }
 
-/// Traefik skips a service that lacks one of these, and says so only in its log.
+/// Describes a required Traefik label that the service lacks. Traefik skips such a service, and
+/// says so only in its log.
 fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
     let needs_enable = sites.traefiks.options.iter().any(|options| !options.reads_all_services());
     let labels = [

@@ -9,7 +9,7 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate, prelude::X509
 
 use crate::error::{Result, invalid};
 
-/// Real chains have up to 10 KiB.
+/// The maximum size of PEM text. Real chains have up to 10 KiB.
 const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub fn read(text: &str, now: i64) -> Result<IssuedCertificate> {
@@ -59,7 +59,7 @@ fn private_key(text: &str) -> Result<PrivateKeyDer<'static>> {
     }
 }
 
-/// The certificates, with that of the key first.
+/// Parses the certificate chain from PEM text, and puts the certificate that matches `key` first.
 fn chain_of(text: &str, key: &PrivateKeyDer<'_>) -> Result<Vec<CertificateDer<'static>>> {
     let signer = skep_ca::provider().key_provider.load_private_key(key.clone_key());
     let signer = signer.map_err(|_| {

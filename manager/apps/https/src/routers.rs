@@ -16,7 +16,7 @@ pub struct Matcher<'t> {
     pub service: &'t Service,
     /// `None` for a route of Skep.
     pub router: Option<String>,
-    /// Empty for all names.
+    /// The host name to match. Empty matches all names.
     pub host: String,
     /// The beginning of the request's path.
     pub path: String,
@@ -25,12 +25,13 @@ pub struct Matcher<'t> {
     /// Whether further conditions leave it only some of these requests.
     is_partial: bool,
     has_tls: bool,
-    /// Empty for all.
+    /// The entry points to match. Empty matches all of them.
     entry_points: BTreeSet<String>,
 }
 
 impl<'t> Matcher<'t> {
-    /// Skep's route for this path, or a request that it should get.
+    /// Builds the matcher of Skep's route for this path. It can also stand for a request that the
+    /// route should get.
     pub fn of_route(service: &'t Service, host: &str, path: &str) -> Matcher<'t> {
         Matcher {
             service,
@@ -60,8 +61,8 @@ impl<'t> Matcher<'t> {
             && (self.entry_points.is_empty() || has_entry_points)
     }
 
-    /// A priority that replaces the other route, as for a maintenance page, or that makes the other
-    /// one a fallback.
+    /// Returns whether an explicit priority shows that hiding `other` is intended, as for a
+    /// maintenance page or a fallback.
     pub fn is_meant_to_hide(&self, other: &Matcher<'_>) -> bool {
         (self.has_explicit_priority || other.has_explicit_priority) && self.path == other.path
     }
@@ -95,12 +96,12 @@ impl<'t> Routers<'t> {
         Routers(all)
     }
 
-    /// The matchers that have a host name.
+    /// Returns the matchers that have a host name.
     pub fn with_host(&self) -> impl Iterator<Item = &Matcher<'t>> {
         self.0.values().flatten().filter(|matcher| !matcher.host.is_empty())
     }
 
-    /// The router that gets all requests of this matcher.
+    /// Returns the matcher of the router that takes all requests away from `hidden`, if any.
     pub fn hiding(&self, hidden: &Matcher<'_>) -> Option<&Matcher<'t>> {
         let rivals = self.0.get(&hidden.host).into_iter().chain(self.0.get("")).flatten();
         rivals.filter(|rival| rival.hides(hidden)).max_by_key(|rival| rival.priority)
@@ -155,7 +156,8 @@ fn is_secure(entry_points: &BTreeSet<String>) -> bool {
     SECURE_ENTRY_POINTS.iter().any(|name| entry_points.contains(*name))
 }
 
-/// Each path begins with a slash, so that alone means the same as none.
+/// Normalizes `/` to the empty path. Every path begins with a slash, so the two match the same
+/// requests.
 fn plain_path(path: &str) -> String {
     if path == "/" { String::new() } else { path.to_owned() }
 }

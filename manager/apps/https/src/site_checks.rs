@@ -34,7 +34,7 @@ pub struct Planned {
     pub node_ids: BTreeSet<String>,
 }
 
-/// The checks as the leader plans them from these tables.
+/// Returns the site checks that the leader would plan from these tables.
 pub fn planned(tables: &Tables, now: i64) -> Planned {
     let sites = Sites::of(tables);
     let proxies = sites.proxy_tasks().filter(|task| sites.checked_port(task).is_some());
@@ -43,8 +43,8 @@ pub fn planned(tables: &Tables, now: i64) -> Planned {
 }
 
 impl Sites<'_> {
-    /// One check for each name and service with a running task. A service without one is stopped on
-    /// purpose, or has a finding of its own.
+    /// Returns one check for each name and service that has a running task. A service without one
+    /// was stopped on purpose, or has a finding of its own.
     pub fn checks(&self, now: i64) -> Vec<SiteCheck> {
         let (routers, may_order) = (Routers::of(self), self.may_proxy_order());
         let mut checks = BTreeMap::new();
@@ -63,7 +63,7 @@ impl Sites<'_> {
         checks.into_values().take(RECORDS_MAX).collect()
     }
 
-    /// The requests for the names that users' routers serve.
+    /// Returns the site checks for the names that user-defined routers serve.
     fn router_requests(&self) -> Vec<(&Service, SiteCheck)> {
         let mut services = BTreeMap::<String, &Service>::new();
         for &service in &self.services {
@@ -121,7 +121,7 @@ impl Sites<'_> {
         requests.collect()
     }
 
-    /// The port of a running proxy to which visitors of port 443 get.
+    /// Returns the port of a running proxy that receives the traffic to port 443.
     pub fn checked_port(&self, task: &Task) -> Option<PortConfig> {
         let proxy = self.proxies.iter().find(|proxy| proxy.id == task.service_id)?;
         let ports = proxy.spec.as_ref()?.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
@@ -134,7 +134,8 @@ impl Sites<'_> {
         published.or(forwarded).filter(|_| is_running(task)).map(|port| (*port).clone())
     }
 
-    /// A number that changes with the spec and the running tasks; `None` if none runs.
+    /// Returns a hash of the service's spec version and running tasks, or `None` if no task is
+    /// running.
     fn revision(&self, service: &Service) -> Option<u64> {
         let running = tasks_of(self.tables, service)
             .filter(|task| is_running(task) && !is_on_lost_node(self.tables, task));

@@ -9,9 +9,10 @@ use reqwest::{Certificate, redirect::Policy};
 
 use crate::error::{HttpsError, Result, invalid, short};
 
-/// Shorter than the timeout of a command.
+/// The timeout of one HTTP request. It is shorter than the timeout of a command.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// A chain has a few KiB, and a page of DNS records some dozens.
+/// The maximum size of a response body. A chain has a few KiB, and a page of DNS records a few
+/// dozen.
 const BODY_BYTES_MAX: usize = 256 << 10;
 
 #[async_trait::async_trait]
@@ -21,12 +22,13 @@ pub trait Transport: Send + Sync {
 
 pub struct Internet {
     client: reqwest::Client,
-    /// How errors call the server.
+    /// The name of the server in error messages.
     peer: &'static str,
 }
 
 impl Internet {
-    /// Without `roots`, the server's certificate is checked against the CAs of the machine.
+    /// Creates an HTTPS client that trusts the PEM certificates in `roots`, or the machine's CAs if
+    /// that is empty.
     pub async fn new(peer: &'static str, roots: &str) -> Result<Internet> {
         let mut builder = reqwest::Client::builder()
             .https_only(true)
@@ -62,7 +64,7 @@ impl Transport for Internet {
     }
 }
 
-/// The delay that an answer asks for.
+/// Parses the delay in a response's `Retry-After` header, in seconds.
 pub fn retry_seconds(headers: &HeaderMap, now: SystemTime) -> Option<i64> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     text.parse().ok().or_else(|| {

@@ -21,7 +21,7 @@ use skep_volumes::{kept, users};
 
 use crate::{choice::Choice, restore::former_node};
 
-/// A sentence for each doubt about a restore.
+/// Returns a sentence for each doubt about the backups that a restore uses.
 pub fn of_run(tables: &Tables, samples: &Samples, choice: &Choice, run: &BackupRun) -> Vec<String> {
     let mut doubts = BTreeSet::new();
     for backup in run.volumes.iter().filter_map(|volume| volume.backup.as_ref()) {
@@ -95,7 +95,7 @@ fn may_be_better(choice: &Choice, other: &Backup, chosen: &Backup) -> bool {
     if has_present_name(other) && !other.is_foreign {
         return false;
     }
-    // It has other data: that of another volume, or of an unrelated swarm.
+    // A backup of another volume, or of an unrelated swarm, has different data.
     if series(other) != series(chosen) || !is_of_same_cluster(other, chosen) {
         return false;
     }

@@ -30,7 +30,7 @@ use skep_volumes::anonymous;
 
 use crate::sources::{self, Source};
 
-/// Only so many slots of a service are searched for a volume.
+/// The maximum number of a service's slots that are searched for a volume.
 const SLOTS_MAX: usize = 100;
 
 /// Volumes with data, written host paths and anonymous volumes. `listed` has all volumes.
@@ -53,7 +53,7 @@ pub fn all(tables: &Tables, samples: &Samples, listed: &[LocalVolume]) -> Vec<Lo
     }
     let declared = machines(tables).flat_map(|node| anonymous::on_node(tables, samples, node));
     all.extend(declared.map(|data| of_anonymous(data.service, data.path)));
-    // Of the copies of one name, the worst one counts.
+    // If several copies have the same name, report the one with the worst backup coverage.
     all.sort_by(|one, other| (&one.name, one.coverage).cmp(&(&other.name, other.coverage)));
     all.dedup_by(|next, kept| next.name == kept.name);
     all
@@ -96,7 +96,7 @@ fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -
     }
 }
 
-/// `None` if it has no data that anybody relies on.
+/// Describes a volume's data. Returns `None` if the volume has no data that anybody relies on.
 fn of_volume(tables: &Tables, volume: &LocalVolume) -> Option<LocalData> {
     let users = volume.service_names.iter().filter_map(|name| service(tables, name));
     let users = Vec::from_iter(users.filter_map(|user| Some((user, user.spec.as_ref()?))));
@@ -129,7 +129,7 @@ fn of_volume(tables: &Tables, volume: &LocalVolume) -> Option<LocalData> {
     })
 }
 
-/// While the node does not report, the pin tells whether the volume had data.
+/// Returns whether the volume has data. While its node does not report, the pin decides.
 fn has_data(volume: &LocalVolume) -> bool {
     match volume.size_bytes {
         Some(bytes) => bytes > 0,

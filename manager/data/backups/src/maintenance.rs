@@ -39,7 +39,8 @@ use crate::{
 
 /// A cleanup gives up when backups have waited for it this many minutes.
 const HOLD_MINUTES_MAX: u32 = 30;
-/// Each check reads another part, so a weekly one reads all data each month.
+/// The number of parts into which checks divide the repository's data. Each check reads the next
+/// part, so weekly checks read all data each month.
 const PARTS: u32 = 4;
 
 impl Runner {
@@ -158,7 +159,7 @@ pub fn record_damage(tx: &mut Tx, cause: &str) -> Result<()> {
     Ok(save(tx, &status)?)
 }
 
-/// The result of the last check.
+/// Returns the result of the last repository check.
 pub fn check_status(tables: &Tables) -> Result<BackupStatus> {
     let never_checked = || BackupStatus { kind: Kind::Check.into(), ..Default::default() };
     Ok(get(tables, &status_key(Kind::Check, "", 0))?.unwrap_or_else(never_checked))

@@ -41,7 +41,7 @@ pub use self::{
 };
 use self::{files::Files, following::Arrived, transfers::Transfers};
 
-/// Uploads that one manager takes at a time. Others wait.
+/// The maximum number of concurrent uploads to one manager. Others wait.
 const UPLOADS_MAX: usize = 16;
 
 /// The dependencies and folders of a manager's image store.
@@ -54,9 +54,9 @@ pub struct ImagesConfig {
     pub clock: Clock,
     /// The other managers.
     pub peers: Arc<dyn Peers>,
-    /// For the files. It is created with the first one.
+    /// The folder for the blob files. It is created with the first file.
     pub folder: PathBuf,
-    /// For restic's cache.
+    /// The folder for restic's cache.
     pub restic_cache: PathBuf,
 }
 
@@ -113,7 +113,7 @@ impl Images {
         member.raft_id == self.0.config.group.own_raft_id()
     }
 
-    /// In Unix seconds.
+    /// Returns the current time in Unix seconds.
     fn now(&self) -> i64 {
         unix_seconds(self.0.config.clock.now())
     }

@@ -33,8 +33,8 @@ pub struct AnonymousData<'a> {
 }
 
 impl<'a> AnonymousData<'a> {
-    /// `None` if the spec asks for the volume, or if its data is not needed. Each run of a job is
-    /// meant to begin anew.
+    /// Describes the data in a task's anonymous volume at `path`. Returns `None` if the spec asks
+    /// for the volume, or if its data is not needed. Each run of a job is meant to start afresh.
     fn of(service: &'a Service, task: &'a Task, path: &'a str) -> Option<AnonymousData<'a>> {
         let is_in_spec = mounts(task.spec.as_deref())
             .iter()
@@ -44,7 +44,8 @@ impl<'a> AnonymousData<'a> {
         (is_needed && !is_in_spec).then_some(AnonymousData { service, task, path })
     }
 
-    /// The mount that was probably meant to have the data: the nearest one above it.
+    /// Returns the nearest persistent mount above the anonymous volume, which was probably meant to
+    /// hold the data.
     pub fn mount_above(&self) -> Option<&'a Mount> {
         let keeps_data = |mount: &&Mount| {
             matches!(mount.r#type(), Type::Volume | Type::Bind | Type::Cluster)
@@ -136,7 +137,7 @@ mod tests {
         vec![AnonymousVolume { task_id: "task".into(), path: "/db/data".into() }]
     }
 
-    /// With a task in this state that mounts the volume `data`.
+    /// Creates a swarm with a task in `state` that mounts the volume `data` at `target`.
     async fn swarm_with(target: &str, state: TaskState) -> Swarm {
         let swarm = Swarm::of(FakeNode { anonymous_volumes: found(), ..Default::default() }).await;
         let service = idle_service("db", "data", target);

@@ -24,9 +24,10 @@ use crate::{
     error::{Result, VolumeError, refuse},
 };
 
-/// A slow machine needs this long to pull a large image, or to count millions of files.
+/// The timeout of a long volume command. A slow machine needs this long to pull a large image, or
+/// to count millions of files.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// Enough for a synced write on a busy disk.
+/// The timeout of a quick volume command. It is enough for a synced write on a busy disk.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(15);
 /// The outcome of a merge names each file that it changes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -49,7 +50,7 @@ pub trait Nodes: Send + Sync {
 /// The answer of a node, whose errors name that node.
 pub type Answer = BoxStream<'static, Result<Bytes>>;
 
-/// The input of a command that takes none.
+/// Returns an empty stream, for a command that takes no input.
 pub fn no_input() -> Data {
     stream::empty().boxed()
 }
@@ -59,7 +60,7 @@ pub fn has_skepd(tables: &Tables, node_id: &str) -> bool {
     tables.get_text::<Node>(node_id).is_some_and(|node| partner_id(node).is_some())
 }
 
-/// Why a node reports no volumes, and what to do.
+/// Returns why a node reports no volumes and what to do, or `None` if it does report them.
 pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
     let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
     is_silent.then(|| {

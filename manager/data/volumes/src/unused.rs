@@ -73,8 +73,9 @@ impl Uses {
 }
 
 impl Candidate {
-    /// `None` if a container uses the volume, or if it is not known to be from a service of this
-    /// stack. An empty `stack` means any service.
+    /// Decides from the node's answer whether the volume is unused. Returns `None` if a container
+    /// uses it, or if it is not known to come from a service of this stack. An empty `stack` means
+    /// any service.
     fn judge(self, answer: Result<VolumeFacts>, stack: &str) -> Option<UnusedVolume> {
         let problem = answer.as_ref().err().map(ToString::to_string).unwrap_or_default();
         let facts = answer.unwrap_or_default();
@@ -106,8 +107,8 @@ impl Candidate {
 }
 
 impl Volumes {
-    /// The unused volumes that have a pin, and their other copies. For a stack, also those that
-    /// only have its label.
+    /// Lists the unused volumes that have a pin, and their other copies. If `stack` is given, also
+    /// lists unused volumes that only have the stack's label.
     pub async fn unused(&self, stack: &str) -> Result<UnusedVolumes> {
         let wanted = stack.to_owned();
         let found = self.compute(move |tables| candidates(tables, &wanted)).await?;
@@ -118,7 +119,8 @@ impl Volumes {
         Ok(UnusedVolumes { volumes, service_names })
     }
 
-    /// `None` if what the node says speaks against a removal.
+    /// Inspects the candidate on its node. Returns `None` if the answer shows that it must not be
+    /// removed.
     pub(crate) async fn ask_node(&self, candidate: Candidate, stack: &str) -> Option<UnusedVolume> {
         let answer = if candidate.is_node_removed {
             Ok(VolumeFacts::default())
@@ -141,8 +143,8 @@ fn candidates(tables: &Tables, stack: &str) -> Vec<Candidate> {
     found
 }
 
-/// The removed sticky services that have no pin apart from those of the `pruned` volumes. While a
-/// pin is left, the record of its slot leads a new service of that name to the data.
+/// Returns the removed sticky services that have no pins other than those of the `pruned` volumes.
+/// While a pin remains, its slot record leads a new service of the same name to the data.
 pub fn removed_services(tables: &Tables, pruned: &[UnusedVolume], stack: &str) -> Vec<String> {
     let pruned = BTreeSet::from_iter(pruned.iter().map(|volume| (&volume.name, &volume.node_id)));
     let (mut with_pins, mut with_pruned) = (BTreeSet::new(), BTreeSet::new());

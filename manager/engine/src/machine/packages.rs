@@ -11,7 +11,7 @@ use std::{
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use skep_objects::time::unix_seconds;
 
-/// Debian's and Ubuntu's packages create it.
+/// The file that Debian's and Ubuntu's packages create to request a reboot.
 const REBOOT_REQUIRED: &str = "run/reboot-required";
 /// The files that package managers lock while they install.
 const LOCKS: [(&str, &str); 3] = [
@@ -19,7 +19,8 @@ const LOCKS: [(&str, &str); 3] = [
     ("var/lib/dpkg/lock", "dpkg"),
     ("var/lib/rpm/.rpm.lock", "rpm"),
 ];
-/// logind has a file there for each inhibitor. Before systemd 257, it lets root ignore them.
+/// The folder in which logind has a file for each inhibitor. Before systemd 257, logind lets root
+/// ignore inhibitors.
 const INHIBITORS: &str = "run/systemd/inhibit";
 const NAME_LENGTH_MAX: usize = 60;
 
@@ -44,7 +45,7 @@ fn booted_at() -> Option<i64> {
     Some(unix_seconds(SystemTime::now()) - uptime.split('.').next()?.parse::<i64>().ok()?)
 }
 
-/// The program that must end before a reboot.
+/// Returns the name of a running program that must finish before a reboot, if there is one.
 pub fn busy_program(root: &Path) -> Option<String> {
     if let Some((_, program)) = LOCKS.iter().find(|(path, _)| is_locked(&root.join(path))) {
         return Some((*program).to_owned());
@@ -55,7 +56,8 @@ pub fn busy_program(root: &Path) -> Option<String> {
     files.find_map(|file| blocker_of_shutdowns(&fs::read_to_string(file.path()).ok()?))
 }
 
-/// Only asks, because taking the lock for a moment would make an installation fail.
+/// Returns whether a process holds a lock on the file. This only queries the lock, because taking
+/// it even briefly could make a package installation fail.
 fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).is_ok_and(|holder| holder.is_some())

@@ -12,7 +12,8 @@ use crate::local_engine::unit;
 /// The characters of a network's ID that are in the name of its namespace.
 const ID_CHARS: usize = 9;
 
-/// `None` if the engine has none, or the daemon cannot see it.
+/// Opens the namespace of the network's load balancer. Returns `None` if the engine has none, or
+/// the daemon cannot see it.
 pub async fn open(engine: &Engine, probes: &OverlayProbes) -> Option<File> {
     let name = if probes.is_ingress {
         "ingress_sbox".to_owned()
@@ -30,7 +31,8 @@ pub async fn open(engine: &Engine, probes: &OverlayProbes) -> Option<File> {
     mounted_for(&pid.to_string(), &name)
 }
 
-/// The engine mounts its namespaces below a folder that its API does not name.
+/// Opens the network namespace `name` by searching the mounts of `process`. The engine mounts its
+/// namespaces below a folder that its API does not reveal.
 fn mounted_for(process: &str, name: &str) -> Option<File> {
     let mounts = fs::read(format!("/proc/{process}/mountinfo")).ok()?;
     let (mounts, suffix) = (String::from_utf8_lossy(&mounts), format!("/netns/{name}"));

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, net::Ipv4Addr, process::Command};
 pub const HOST_CHAIN: &str = "DOCKER";
 /// The chain for ports in the mode `ingress`, in the tables `nat` and `filter`.
 pub const INGRESS_CHAIN: &str = "DOCKER-INGRESS";
-/// Only the legacy backend of iptables lists its tables here.
+/// The file that lists the loaded iptables tables. Only the legacy backend uses it.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
 #[derive(Default)]
@@ -35,8 +35,9 @@ pub struct Connection<'a> {
 }
 
 impl Rules {
-    /// `None` if the program is missing, or may not show all rules. The legacy backend needs
-    /// `CAP_NET_RAW`, which the systemd unit does not allow. Blocks.
+    /// Reads the rules with `iptables-save`, and blocks meanwhile. Returns `None` if the program is
+    /// missing, or may not show all rules. The legacy backend needs `CAP_NET_RAW`, which the
+    /// systemd unit does not allow.
     pub fn read() -> Option<Rules> {
         let output = Command::new("iptables-save").output().ok()?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -71,7 +72,7 @@ impl Rules {
         reachable(&self.nat, "PREROUTING", |_| true).iter().any(|rule| rule.target == chain)
     }
 
-    /// The addresses to which this chain sends visitors.
+    /// Returns the addresses to which this `nat` chain forwards incoming connections.
     pub fn destinations(&self, chain: &str) -> impl Iterator<Item = Ipv4Addr> {
         let rules = self.nat.iter().filter(move |rule| rule.chain == chain);
         rules.filter_map(|rule| rule.destination)
@@ -90,7 +91,7 @@ impl Rules {
     }
 }
 
-/// The selected rules of a chain, and of all chains to which they jump.
+/// Returns the rules that satisfy `select` in a chain, and in all chains to which those rules jump.
 fn reachable<'r>(
     table: &'r [Rule],
     first_chain: &'r str,
@@ -141,7 +142,7 @@ impl Rule {
             && self.condition("--ctstate").or_else(|| self.condition("--state")).is_none_or(is_new)
     }
 
-    /// The value of an option, unless it is negated.
+    /// Returns the value of a match option, unless it is negated.
     fn condition(&self, option: &str) -> Option<&str> {
         let at = self.conditions.iter().position(|word| word == option)?;
         let is_negated = self.conditions[..at].last().is_some_and(|word| word == "!");
@@ -149,7 +150,8 @@ impl Rule {
     }
 }
 
-/// A name that ends with `+` is a prefix.
+/// Returns whether a rule's interface name matches `interface`. A name that ends with `+` is a
+/// prefix.
 fn names_interface(name: &str, interface: &str) -> bool {
     name.strip_suffix('+').map_or(name == interface, |prefix| interface.starts_with(prefix))
 }

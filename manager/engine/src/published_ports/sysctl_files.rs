@@ -8,7 +8,8 @@ use std::{
 
 use super::forwarding::GLOBAL_SYSCTL;
 
-/// A file hides those with its name in later folders.
+/// The folders of sysctl configuration files. A file hides those with the same name in later
+/// folders.
 const FOLDERS: [&str; 4] =
     ["etc/sysctl.d", "run/sysctl.d", "usr/local/lib/sysctl.d", "usr/lib/sysctl.d"];
 const LAST_FILE: &str = "etc/sysctl.conf";
@@ -16,7 +17,8 @@ const LAST_FILE: &str = "etc/sysctl.conf";
 const ALL_INTERFACES: &str = "net.ipv4.conf.all.forwarding";
 const EACH_INTERFACE: &str = "net.ipv4.conf.*.forwarding";
 
-/// The last file that sets this sysctl, if it sets it to 0. Blocks.
+/// Returns the last configuration file that sets this sysctl, if that file sets it to 0. This does
+/// blocking I/O.
 pub fn turning_off(sysctl: &str) -> Option<String> {
     Some(find(Path::new("/"), sysctl)?.display().to_string())
 }

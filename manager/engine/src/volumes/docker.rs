@@ -24,7 +24,7 @@ use tonic::Status;
 use super::streams::blocking;
 use crate::socket_mounts::TASK_LABEL;
 
-/// A slow disk needs this long to remove millions of files.
+/// The timeout of a call to the engine. A slow disk needs this long to remove millions of files.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub type Labels = BTreeMap<String, String>;
@@ -40,7 +40,8 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// The folder with the data.
+    /// Returns the folder with the volume's data. Fails if the volume has a driver or options, or
+    /// the folder is not accessible.
     pub fn folder(&self) -> Result<&Path, Status> {
         let why =
             if self.driver != "local" || self.options.as_ref().is_some_and(|all| !all.is_empty()) {
@@ -126,7 +127,7 @@ impl Docker {
         .await
     }
 
-    /// All containers that mount the volume, or can write into the host path.
+    /// Returns all containers that mount the volume, or that can write into the host path.
     pub async fn containers(&self, name: &str) -> Result<Vec<Container>, Status> {
         let Some(path) = data_names::path(name).map(Path::to_owned) else {
             return self.containers_with(&json!({ "volume": [name] })).await;
@@ -176,7 +177,7 @@ impl Docker {
         self.delete(&path).await
     }
 
-    /// The names of the networks that are not the swarm's.
+    /// Returns the names of the engine's local networks, which do not belong to the swarm.
     pub async fn local_networks(&self) -> Result<Vec<String>, Status> {
         let all: Vec<Value> = self.read(get("/networks")).await?;
         let local = all.iter().filter(|network| network["Scope"] == "local");
@@ -247,7 +248,7 @@ impl Docker {
     }
 }
 
-/// A new name for one of Skep's own volumes.
+/// Generates a random name for one of Skep's own volumes.
 pub fn generate_name(prefix: &str) -> String {
     format!("{prefix}{:016x}", rand::random::<u64>())
 }

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::{Volumes, streams::blocking};
 
 const FILE_NAME: &str = "skep-identity";
-/// A mark has about 80 bytes.
+/// The maximum number of bytes to read from a mark file. A mark has about 80.
 const BYTES_MAX: u64 = 1_024;
 
 /// Makes the comparison and the write of a mark one step.
@@ -53,7 +53,7 @@ impl Volumes {
     }
 }
 
-/// The mark of the data in this folder. A damaged mark identifies nothing, like a missing one.
+/// Reads the mark of the data in this folder. A damaged mark is treated like a missing one.
 pub fn read(folder: &Path) -> io::Result<Option<DataMark>> {
     let mut text = Vec::new();
     match File::open(path(folder)) {

@@ -41,7 +41,7 @@ pub struct Staged {
 }
 
 impl Volumes {
-    /// The host path with this name, without links.
+    /// Resolves the symbolic links in a host path. Fails if the path does not exist.
     pub(super) async fn host_path(&self, path: &Path) -> Result<PathBuf, Status> {
         let given = path.to_owned();
         let resolve = move || match given.canonicalize() {
@@ -53,7 +53,8 @@ impl Volumes {
         })
     }
 
-    /// Like [`Self::host_path`], for a backup. Files of two times must not become the newest one.
+    /// Resolves a path like [`Self::host_path`], but refuses one whose restore stopped halfway. A
+    /// mix of old and restored files must not become the newest backup.
     pub(super) async fn whole_host_path(&self, path: &Path) -> Result<PathBuf, Status> {
         let found = self.host_path(path).await?;
         let (checked, incomplete) = (found.clone(), self.incomplete_paths());
@@ -68,7 +69,7 @@ impl Volumes {
         IncompletePaths::new(&self.temporary_folder)
     }
 
-    /// The host path with this name, if it is a single file.
+    /// Returns the resolved host path for `name`, if it is a single file.
     pub(super) async fn single_file(&self, name: &str) -> Result<Option<PathBuf>, Status> {
         let Some(path) = data_names::path(name) else { return Ok(None) };
         let path = self.host_path(path).await?;
@@ -185,14 +186,15 @@ impl Staged {
         incomplete.forget(&self.path)
     }
 
-    /// A name beside the path, for data that this restore leaves to the operator.
+    /// Returns a sibling of the path, for data that this restore leaves to the operator.
     fn beside(&self, word: &str, transfer_id: u64) -> PathBuf {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".{word}-{:08x}", transfer_id >> 32));
         name.into()
     }
 
-    /// After a failure the hidden folder stays, so that the path does not look complete.
+    /// Moves the restored files into an empty mount point. After a failure the hidden folder stays,
+    /// so that the path does not look complete.
     fn fill_mount_point(&mut self, data: &Path, incomplete: &IncompletePaths) -> io::Result<()> {
         if !is_empty(&self.path)? {
             return Err(io::Error::other(format!(

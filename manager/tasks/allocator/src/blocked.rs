@@ -28,12 +28,12 @@ pub(super) struct BlockedItems {
     /// Items that are retried because an address became free, and which one.
     woken: HashMap<Item, WakeCondition>,
     now: Generation,
-    /// When conditions last occurred. Kept while items are being processed.
+    /// The generation in which each condition last occurred. Kept while items are being processed.
     freed_at: HashMap<WakeCondition, Generation>,
 }
 
 impl BlockedItems {
-    /// One commit freed these.
+    /// Records the conditions that one commit has triggered by freeing resources.
     pub fn freed(&mut self, mut freed: BTreeSet<WakeCondition>) {
         if freed.is_empty() {
             return;
@@ -48,7 +48,7 @@ impl BlockedItems {
         self.triggered.insert(condition);
     }
 
-    /// The current generation, to be passed to [`finished`](Self::finished).
+    /// Returns the current generation, to be passed to [`finished`](Self::finished).
     pub fn now(&self) -> Generation {
         self.now
     }
@@ -65,13 +65,13 @@ impl BlockedItems {
         }
     }
 
-    /// No item is being processed.
+    /// Forgets when conditions last occurred. Call this when no item is being processed.
     pub fn idle(&mut self) {
         self.freed_at.clear();
     }
 
-    /// An item was processed, from this generation on. It is blocked until one of these conditions
-    /// occurs; done if there are none.
+    /// Records that an item was processed, starting at generation `since`. It stays blocked until
+    /// one of `conditions` occurs, and is done if there are none.
     pub fn finished(&mut self, item: Item, conditions: Vec<WakeCondition>, since: Generation) {
         self.remove(&item);
         if let Some(condition) = self.woken.remove(&item)
@@ -98,7 +98,7 @@ impl BlockedItems {
         self.triggered.extend(self.woken.remove(item));
     }
 
-    /// The conditions that wait for an address of the network.
+    /// Returns the conditions on which items wait for an address in the network.
     pub fn of_network(&self, network: NetworkId) -> Vec<WakeCondition> {
         let of_network = |condition: &&WakeCondition| address_of(condition) == Some(network);
         self.by_condition.keys().filter(of_network).copied().collect()
@@ -143,7 +143,7 @@ impl BlockedItems {
     }
 }
 
-/// The network that an address of is needed.
+/// Returns the network in which the condition waits for an address, if it waits for one.
 fn address_of(condition: &WakeCondition) -> Option<NetworkId> {
     match condition {
         WakeCondition::Address(network, _) | WakeCondition::NamedAddress(network, _) => {

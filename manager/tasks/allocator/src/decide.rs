@@ -16,7 +16,7 @@ use super::BlockReason;
 
 /// Status message of a task that has everything it needs, as in SwarmKit.
 pub const PENDING_MESSAGE: &str = "pending task scheduling";
-/// A new task that may be scheduled, with these networks and the endpoint of its service.
+/// Returns the task in the state `Pending`, with these networks and the endpoint of its service.
 pub(super) fn pending(
     task: &Task,
     service: Option<&Service>,
@@ -36,8 +36,8 @@ pub(super) fn pending(
     Task { networks, status: Some(status), ..task }
 }
 
-/// A task of an earlier spec keeps its ports if it can. With those of the service, it no longer
-/// matches the version of its spec.
+/// Gives the task its service's endpoint. A task of an earlier spec keeps its own ports if it can.
+/// If it gets the service's ports, it no longer matches its spec version.
 fn set_endpoint(task: &mut Task, service: &Service) {
     let asked = std::mem::replace(&mut task.endpoint, service.endpoint.clone());
     if task.spec_version == service.spec_version {
@@ -55,7 +55,8 @@ fn set_endpoint(task: &mut Task, service: &Service) {
     }
 }
 
-/// The task with the reason in its status; `None` if the status says so already.
+/// Returns the task with `reason` as the error in its status, or `None` if it already has that
+/// error.
 pub fn with_block_reason(task: &Task, reason: &BlockReason) -> Option<Task> {
     let err = reason.to_string();
     let status = task.status.clone().unwrap_or_default();
@@ -67,8 +68,8 @@ pub fn is_new(task: &Task) -> bool {
     state(task) == TaskState::New as i32 && is_wanted(task)
 }
 
-/// The task as shut down, if it should stop and is still new. No worker has it, so no worker
-/// reports its end.
+/// Returns the task in the state `Shutdown` if it is still new and should stop. No worker has such
+/// a task, so no worker would report its end.
 pub fn stopped(task: &Task, now: Timestamp) -> Option<Task> {
     let new = state(task) == TaskState::New as i32;
     (new && task.desired_state == TaskState::Shutdown as i32).then(|| {
@@ -82,7 +83,7 @@ pub fn stopped(task: &Task, now: Timestamp) -> Option<Task> {
     })
 }
 
-/// The service of a task.
+/// Returns the service that a task belongs to.
 pub fn service_of<'a>(tables: &'a Tables, task: &Task) -> Option<&'a Arc<Service>> {
     tables.get_text::<Service>(&task.service_id)
 }

@@ -27,17 +27,18 @@ use crate::policy::Policy;
 /// Entries in the history of a job.
 const RUNS_MAX: usize = 20;
 
-/// Errors come from workers.
+/// The maximum length of a stored error. Errors come from workers, and can be long.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// A handled time that is further in the future comes from a wrong clock, and must not silence the
-/// job. After a smaller correction, the job waits so that no due time runs twice.
+/// How far in the future the last handled due time may be. A later one comes from a wrong clock,
+/// and must not silence the job. After a smaller correction, the job waits so that no due time runs
+/// twice.
 const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 
 /// The time of a job's next check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Not before it changes.
+    /// Not until the job changes.
     Never,
     /// At this due time.
     At(i64),
@@ -116,7 +117,7 @@ fn at(seconds: i64) -> Option<Timestamp> {
 }
 
 impl Job {
-    /// The job with the result of its run, if that has ended.
+    /// Loads a job's record, and adds the result of its current run if that has ended.
     fn load(tx: &Tx, service: Service, policy: Policy) -> Result<Job, ReadError> {
         let record = job_schedule::get(tx, &service.id)?;
         let record = JobSchedule { service_id: service.id.clone(), ..record };
@@ -145,7 +146,8 @@ impl Job {
         self.record.handled_until.unwrap_or_default().seconds
     }
 
-    /// A new or resumed schedule applies from the change of the service on.
+    /// Updates the record after a change of the schedule. A new or resumed schedule applies from
+    /// the time at which the service changed.
     fn follow_schedule(&mut self) {
         let schedule =
             if self.policy.is_suspended { String::new() } else { self.policy.schedule.to_string() };

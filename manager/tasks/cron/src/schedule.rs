@@ -10,7 +10,7 @@ use skep_objects::quote::shown;
 
 use crate::expression::{self, FORM};
 
-/// Longer than any expression that lists each value of each field.
+/// The maximum length of a cron expression. This is enough to list every value of every field.
 const EXPRESSION_CHARS_MAX: usize = 1000;
 
 /// A time from which each valid expression has a next one: the beginning of 2024.
@@ -37,7 +37,7 @@ enum Times {
     Every(i64),
 }
 
-/// The time zone with this name.
+/// Looks up a time zone by name.
 pub(crate) fn time_zone(name: &str) -> Result<TimeZone, InvalidValue> {
     let zone = TimeZone::get(name).ok().filter(|zone| !zone.is_unknown());
     zone.ok_or_else(|| {
@@ -98,7 +98,7 @@ impl Schedule {
         }
     }
 
-    /// The first due time after this one.
+    /// Returns the first due time later than `after`.
     pub fn next(&self, after: i64) -> Option<i64> {
         match &self.times {
             Times::Every(interval) => {
@@ -132,8 +132,8 @@ impl Schedule {
         }
     }
 
-    /// The last due time up to `until`, given that `first` is one. It bisects, because there may be
-    /// millions.
+    /// Returns the last due time up to `until`, given that `first` is a due time. Uses bisection,
+    /// because there may be millions in between.
     pub fn last(&self, first: i64, mut until: i64) -> i64 {
         let mut last = first;
         while let Some(next) = self.next(last).filter(|next| *next <= until) {
@@ -146,7 +146,7 @@ impl Schedule {
         last
     }
 
-    /// A time as the clocks of the schedule's time zone show it.
+    /// Formats a time in the schedule's time zone.
     pub fn local_time(&self, time: i64) -> String {
         let time = Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
         time.to_zoned(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()

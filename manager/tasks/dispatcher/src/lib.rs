@@ -117,25 +117,25 @@ struct Inner {
 }
 
 impl DispatcherService {
-    /// A dispatcher that is stopped until [`run`] runs.
+    /// Creates a dispatcher, which stays stopped until [`run`] is called.
     pub fn new(config: DispatcherConfig) -> DispatcherService {
         let leadership = ArcSwapOption::empty();
         let (began, next_seed) = (Notify::new(), AtomicU64::new(config.seed));
         DispatcherService { inner: Arc::new(Inner { config, leadership, began, next_seed }) }
     }
 
-    /// The metrics.
+    /// Returns the dispatcher's metrics.
     pub fn metrics(&self) -> &DispatcherMetrics {
         &self.inner.config.metrics
     }
 
-    /// How many nodes are in session with this manager.
+    /// Returns the number of nodes that have a session with this manager.
     pub fn session_count(&self) -> usize {
         self.inner.leadership.load().as_ref().map_or(0, |leadership| leadership.sessions.len())
     }
 
-    /// While another swarm has this one's ID, nodes that are not ready here are refused: they work
-    /// for that one.
+    /// Sets whether another swarm has this swarm's ID. While one does, nodes that are not ready
+    /// here are refused, because they work for the other swarm.
     pub fn set_duplicate_swarm(&self, has_duplicate_swarm: bool) {
         if let Ok(leadership) = self.leadership() {
             leadership.has_duplicate_swarm.store(has_duplicate_swarm, Ordering::Relaxed);
@@ -147,8 +147,8 @@ impl DispatcherService {
         leadership.ok_or_else(|| Status::aborted("dispatcher is stopped"))
     }
 
-    /// Like [`leadership`](Self::leadership), but waits for a new leader to start serving. A
-    /// refused node would back off for longer.
+    /// Returns the leadership like [`leadership`](Self::leadership), but waits for a new leader to
+    /// start serving. A refused node would back off for longer than that takes.
     async fn leadership_soon(&self) -> Result<Arc<Leadership>, Status> {
         if let Ok(leadership) = self.leadership() {
             return Ok(leadership);

@@ -16,9 +16,10 @@ use super::{
     timing::{RECONNECT_TIMEOUT, UNKNOWN_GRACE_PERIODS},
 };
 
-/// Enough for 20 attempts of an engine, even if each one times out.
+/// How long engines get to search for a manager. This is enough for 20 attempts, even if each one
+/// times out.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(180);
-/// Several probes fit into each extension.
+/// The interval between probes. Several fit into each extension of the deadlines.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Extends the deadlines of the engines that have not registered, while their gossip ports answer.
@@ -48,8 +49,8 @@ async fn extend_if_alive(leadership: &Leadership, node: NodeId, addr: IpAddr, gr
     }
 }
 
-/// The engines that have not registered. If another engine has registered from the same address,
-/// the port is its own: the machine has joined again as a new node.
+/// Returns the engines that have not registered. An engine is left out if another one has
+/// registered from its address: the machine has then rejoined as a new node, which owns the port.
 fn missing_engines(leadership: &Leadership) -> Vec<(NodeId, IpAddr)> {
     let (view, unknown) = (leadership.store.view(), leadership.liveness.lock().still_unknown());
     let engines = view.all::<Node>().filter(|node| !has_no_engine(node.description.as_ref()));

@@ -9,7 +9,7 @@ use super::timing::time_for;
 
 /// The sustained rate of registrations that does not count as a storm.
 const NORMAL_PER_SECOND: u32 = 100;
-/// This many registrations above that rate begin a storm.
+/// The number of registrations above the normal rate that begins a storm.
 const EXCESS_MAX: usize = 500;
 /// A storm ends at most this long after its last registration.
 const COOLDOWN: Duration = Duration::from_millis(500);
@@ -28,7 +28,7 @@ impl Storm {
         self.drained_at = full.min(self.drained_at.max(now) + time_for(1, NORMAL_PER_SECOND));
     }
 
-    /// When the storm ends unless more nodes register; `None` if there is none.
+    /// Returns when the storm ends unless more nodes register, or `None` if there is no storm.
     pub fn end(&self, now: Duration) -> Option<Duration> {
         self.drained_at
             .checked_sub(time_for(EXCESS_MAX, NORMAL_PER_SECOND))
@@ -40,7 +40,7 @@ impl Storm {
 mod tests {
     use super::*;
 
-    /// How long the storm lasts after so many registrations at this rate.
+    /// Returns how much longer the storm lasts after `nodes` registrations at this rate.
     fn rest(nodes: usize, per_second: u32) -> Option<Duration> {
         let mut storm = Storm::default();
         (1..=nodes).for_each(|node| storm.count(time_for(node, per_second)));

@@ -88,7 +88,8 @@ pub(super) fn scale(
     Scale { fill: slots(fill), vacate: slots(vacate), keep: slots(keep) }
 }
 
-/// Free slots that have data on a node, and then the lowest free ones, in order.
+/// Returns `count` slots to fill, in order. Prefers free slots that have data on a node, and then
+/// the lowest free ones.
 fn former_first(tables: &Tables, service: &Service, taken: &[u64], count: usize) -> Vec<u64> {
     let recorded = sticky_slots::numbers(tables, names::service(service)).into_iter();
     // Slot 0 is left from a job of the same name.
@@ -121,7 +122,7 @@ fn by_canary_share(
     [first, stable, surplus].concat()
 }
 
-/// The lowest free numbers from 1, in order. `taken` is sorted.
+/// Returns the lowest `count` free slot numbers from 1, in order. `taken` must be sorted.
 fn lowest_free(taken: &[u64], count: usize) -> Vec<u64> {
     let mut taken = taken.iter().copied().peekable();
     let free = (1..=u64::MAX).filter(|slot| {

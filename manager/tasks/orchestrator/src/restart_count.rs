@@ -47,7 +47,7 @@ impl Restarts {
         task.annotations.get_or_insert_default().labels.insert(RESTARTS_LABEL.into(), text);
     }
 
-    /// One more; of more than `max` the oldest are forgotten.
+    /// Records a restart at `at`. Beyond `max` restarts, the oldest are forgotten.
     pub(super) fn add(&mut self, at: UnixMicros, max: u64) {
         match self.0.last_mut() {
             Some(last) if last.count < max.div_ceil(BUCKETS_MAX) => last.count += 1,
@@ -65,12 +65,12 @@ impl Restarts {
         self.0.clear();
     }
 
-    /// The number of restarts.
+    /// Returns the total number of restarts.
     pub(super) fn count(&self) -> u64 {
         count(self.0.iter())
     }
 
-    /// Those that this holds for, by when they were made.
+    /// Counts the restarts whose time satisfies `counts`.
     pub(super) fn count_if(&self, counts: impl Fn(UnixMicros) -> bool) -> u64 {
         count(self.0.iter().filter(|bucket| counts(bucket.first)))
     }

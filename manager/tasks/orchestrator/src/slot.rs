@@ -96,7 +96,7 @@ impl<'a> SlotState<'a> {
         SlotState { tables, service, source, at, tasks, outdated, now }
     }
 
-    /// Wanted tasks, oldest first.
+    /// Returns the slot's wanted tasks, oldest first.
     pub(super) fn wanted(&self) -> Vec<&'a Arc<Task>> {
         self.tasks.iter().copied().filter(|task| is_wanted(task)).collect()
     }
@@ -406,7 +406,7 @@ impl<'a> SlotState<'a> {
         Arc::new(task)
     }
 
-    /// A new task for the slot.
+    /// Creates a new task for the slot.
     pub(super) fn new_task(&self, rng: &mut dyn RngCore) -> Task {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
         let mut task = new_task(cluster, self.source, self.at.slot, self.now, rng);
@@ -418,7 +418,7 @@ impl<'a> SlotState<'a> {
         task
     }
 
-    /// A new task that starts while the old one still serves.
+    /// Creates a new task that starts while the old one is still serving.
     pub(super) fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
         let mut task = self.new_task(rng);
         self.source.spec().into_iter().for_each(|spec| readiness::mark(&mut task, spec));
@@ -456,7 +456,8 @@ impl<'a> SlotState<'a> {
             || (is_unstarted_job_task(task) && self.is_dirty(task))
     }
 
-    /// Until when the service waits for the task's node, which is down.
+    /// Returns until when the service waits for the task's node, if that is down and the wait has
+    /// not ended.
     fn waits_for_node(&self, task: &Task) -> Option<UnixMicros> {
         let until = waits_until(self.service, node_of(task, self.tables));
         until.filter(|until| *until > self.now.into())
@@ -466,8 +467,8 @@ impl<'a> SlotState<'a> {
         is_down_or_removed(self.tables, &task.node_id)
     }
 
-    /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their
-    /// creators said.
+    /// Returns the other tasks of the slot. They count as earlier than `task`, regardless of the
+    /// clocks of the managers that created them.
     pub(super) fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
         // Tasks of earlier runs of a job matter only until they have stopped.
         let earlier_runs = self.outdated.iter().filter(|other| !is_wanted(other));
@@ -502,7 +503,7 @@ pub fn is_current_run(service: &Service, task: &Task) -> bool {
     !is_job(service) || task.job_iteration == run
 }
 
-/// The desired state of the service's tasks.
+/// Returns the desired state for the service's tasks: `Complete` for a job, otherwise `Running`.
 fn goal(service: &Service) -> TaskState {
     if is_job(service) { TaskState::Complete } else { TaskState::Running }
 }
@@ -520,7 +521,8 @@ pub(super) fn is_being_prepared(task: &Task) -> bool {
     is_on_worker(task) && state(task) < TaskState::Ready as i32
 }
 
-/// The client of `skep run` starts its task, when it has attached to the output.
+/// Returns whether the task belongs to `skep run`, whose client starts it after attaching to the
+/// output.
 fn waits_for_client(task: &Task) -> bool {
     purpose_of_task(task) == Some(Purpose::Run)
 }
@@ -534,7 +536,7 @@ fn with_created(task: &mut Task, now: Timestamp) {
     task.meta.get_or_insert_default().created_at = Some(now);
 }
 
-/// The number of replicas; `None` for other modes.
+/// Returns the number of replicas, or `None` if the service is not replicated.
 pub(super) fn replicas(service: &Service) -> Option<u64> {
     match service.spec.as_ref()?.mode.as_ref()? {
         Mode::Replicated(replicated) => Some(replicated.replicas),

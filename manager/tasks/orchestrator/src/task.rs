@@ -79,7 +79,7 @@ pub fn new_task(
     }
 }
 
-/// Where a task of the service belongs.
+/// Returns the slot that a task of the service belongs to.
 pub fn slot_of(service: &Service, task: &Task) -> Option<Slot> {
     if is_global(service) {
         task.node_id.parse().ok().map(Slot::Node)
@@ -88,7 +88,7 @@ pub fn slot_of(service: &Service, task: &Task) -> Option<Slot> {
     }
 }
 
-/// Every task at a slot, the oldest first.
+/// Returns all tasks of a slot, oldest first.
 pub(super) fn tasks_at(tables: &Tables, at: SlotId) -> Vec<&Arc<Task>> {
     let service = at.service;
     let mut tasks: Vec<&Arc<Task>> = match at.slot {

@@ -8,16 +8,17 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use prost::Message;
 use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 
-/// Before each message: whether it is compressed, and its length.
+/// The size of the gRPC prefix of a message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 
 /// Counts the messages in data that comes in any pieces.
 #[derive(Default)]
 pub struct Counter {
     complete: u64,
-    /// How much of the current message's prefix has come.
+    /// The number of bytes of the current message's prefix that have arrived.
     prefix_bytes: usize,
-    /// Its length, and after the prefix the bytes that are missing.
+    /// The length of the current message. After the prefix, the number of its bytes that are still
+    /// missing.
     missing: u32,
 }
 
@@ -40,13 +41,13 @@ impl Counter {
         }
     }
 
-    /// The number of messages; `None` in the middle of one.
+    /// Returns the number of complete messages, or `None` in the middle of a message.
     pub fn whole(&self) -> Option<u64> {
         (self.prefix_bytes == 0).then_some(self.complete)
     }
 }
 
-/// The first message; `None` if it is cut off, compressed or invalid.
+/// Decodes the first gRPC message. Returns `None` if it is truncated, compressed or invalid.
 pub fn decode<T: Message + Default>(data: &[u8]) -> Option<T> {
     let ([0, length @ ..], rest) = data.split_first_chunk::<PREFIX_BYTES>()? else { return None };
     T::decode(rest.get(..u32::from_be_bytes(*length) as usize)?).ok()
@@ -102,7 +103,7 @@ fn encode(message: &impl Message) -> Bytes {
     [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat().into()
 }
 
-/// A call with one message.
+/// Builds a gRPC request with one message.
 pub fn request(path: &'static str, message: &impl Message) -> Request<Body> {
     let mut request = Request::new(Body::new(Full::new(encode(message))));
     *request.method_mut() = Method::POST;
@@ -110,7 +111,7 @@ pub fn request(path: &'static str, message: &impl Message) -> Request<Body> {
     request
 }
 
-/// A successful response with one message.
+/// Builds a successful gRPC response with one message.
 pub fn response(message: &impl Message) -> Response<Body> {
     let ok = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
     let frames = [Frame::data(encode(message)), Frame::trailers(ok)].map(Ok::<_, Status>);
@@ -119,7 +120,7 @@ pub fn response(message: &impl Message) -> Response<Body> {
     response
 }
 
-/// The status of a call that ended before its first message.
+/// Returns the status of a call that ended before its first message.
 pub fn refusal(response: &Response<Body>) -> Option<Status> {
     Status::from_header_map(response.headers())
 }

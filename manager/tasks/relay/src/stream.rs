@@ -38,10 +38,10 @@ const RESUME_ASSIGNMENTS: &str = "/skep.v1.Sessions/ResumeAssignments";
 /// Streams that are resumed at a time. Thousands of calls at once would make the heartbeats behind
 /// them time out.
 pub const RESUMING_MAX: usize = 256;
-/// Longer than an election. After that this manager may be cut off, and the worker should try
-/// another one.
+/// How long a stream waits for a new leader, which is longer than an election. After that this
+/// manager may be cut off, and the worker should try another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How long a stream may take to be resumed, with the wait for its turn.
+/// The timeout for resuming a stream, including the wait for its turn.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The streams of a session.
@@ -133,7 +133,8 @@ struct Stream {
 }
 
 impl Stream {
-    /// The rest of a stream that has had so many messages, from the leader of a later term.
+    /// Resumes a stream that has delivered `messages` messages, with the leader of a term later
+    /// than `term`.
     async fn resume(self, term: u64, messages: u64) -> Option<Body> {
         let (relay, id) = (&*self.relay.0, *self.session.id.get()?);
         let resuming = async {
@@ -180,7 +181,8 @@ impl Stream {
         Ok(response.into_body())
     }
 
-    /// Call it after the new leader has answered: until then the last one may accept more.
+    /// Resends the status reports that are missing from the store. Call this after the new leader
+    /// has answered, because until then the previous one may accept more.
     async fn repeat_reports(&self, id: SessionId) -> Result<(), Status> {
         let updates = self.session.reports.lock().missing_from(&self.relay.0.store.view());
         let updates = updates.ok_or_else(|| Status::aborted("not all of its reports were kept"))?;

@@ -107,7 +107,7 @@ pub struct SchedulerState {
 }
 
 impl SchedulerState {
-    /// All that is in the store.
+    /// Builds the scheduler's state from the store.
     pub fn load(tables: &Tables, now: SystemTime) -> SchedulerState {
         let mut state = SchedulerState::default();
         for node in tables.all::<Node>() {
@@ -149,18 +149,18 @@ impl SchedulerState {
         }
     }
 
-    /// The nodes.
+    /// Returns all nodes that the scheduler knows.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
-    /// How many active tasks of the service run on the node.
+    /// Returns the number of the service's active tasks on the node.
     pub fn of_service(&self, service: Option<Id>, node: NodeIndex) -> u32 {
         let counts = service.and_then(|service| self.services.get(&service));
         counts.and_then(|counts| counts.get(&node)).copied().unwrap_or(0)
     }
 
-    /// A task that has the port on the node.
+    /// Returns a task that holds the port on the node.
     pub fn holder_of_port(&self, node: &NodeInfo, port: HostPort) -> Option<TaskId> {
         let has = |task: &&TaskId| {
             usage(&self.tasks, task).is_some_and(|h| h.spec.requirements.ports.contains(&port))
@@ -224,7 +224,7 @@ impl SchedulerState {
         self.forget(id);
     }
 
-    /// For a prediction: drops a task, and detaches the cluster volumes that only it has used.
+    /// Forgets a task, and detaches the cluster volumes that only it used. Used for predictions.
     pub fn stop_and_detach(&mut self, id: TaskId, task: &Task) {
         self.forget(id);
         let volumes = task.volumes.iter().filter_map(|attachment| attachment.id.parse().ok());
@@ -241,7 +241,7 @@ impl SchedulerState {
         self.unwanted.clear();
     }
 
-    /// A task that needs a node, or to be stopped before it has one.
+    /// Tracks a task that needs a node, or that must be stopped before it gets one.
     fn put_pending(&mut self, id: TaskId, task: &Task) {
         if !is_wanted(task) {
             self.forget(id);
@@ -291,7 +291,7 @@ impl SchedulerState {
         }
     }
 
-    /// A task that has its node already.
+    /// Tracks a task that is already assigned to a node.
     fn put_running(&mut self, id: TaskId, task: &Task) {
         // The task may still be in a queue.
         self.forget(id);
@@ -304,7 +304,7 @@ impl SchedulerState {
         self.hold(id, Assignment { node, usage, preassigned: task.slot == 0 });
     }
 
-    /// The task has its node from now on. Its group is joined already.
+    /// Records the assignment of a task to its node. The task must already have joined its group.
     pub(super) fn hold(&mut self, id: TaskId, held: Assignment) {
         self.nodes.occupy(held.node, id, &held.usage);
         if held.usage.active {
@@ -380,7 +380,7 @@ impl SchedulerState {
         self.leave_group(key);
     }
 
-    /// The group of a task, which has one more member now.
+    /// Adds a task to its group, creating the group if necessary, and returns the group's spec.
     fn join_group(&mut self, id: TaskId, task: &Task) -> Arc<GroupSpec> {
         let key = GroupKey::of(task, id.into());
         let group = self
@@ -400,7 +400,7 @@ impl SchedulerState {
         }
     }
 
-    /// No task of the group waits any more.
+    /// Marks the group as having no waiting tasks.
     pub(super) fn settle(&mut self, key: GroupKey) {
         self.waiting.remove(&key);
         if let Some(group) = self.groups.get_mut(&key) {
@@ -419,7 +419,7 @@ impl SchedulerState {
         }
     }
 
-    /// Something on the node has changed.
+    /// Notes that the node has changed, so that the tasks waiting for it are checked again.
     fn touch(&mut self, node: NodeIndex) {
         if !self.waiting.is_empty() {
             self.changed_nodes.insert(node);
@@ -432,7 +432,7 @@ impl SchedulerState {
         }
     }
 
-    /// A new leader reads recent failures from the stored tasks.
+    /// Records a stored task's recent failure. This is how a new leader learns of earlier failures.
     fn recall_failure(&mut self, id: TaskId, task: &Task, now: SystemTime) {
         if !has_failed(task) || task.slot == 0 {
             return;
@@ -459,7 +459,7 @@ fn time_of(timestamp: skep_proto::prost_types::Timestamp) -> Option<SystemTime> 
     SystemTime::UNIX_EPOCH.checked_add(since)
 }
 
-/// The resources of a task that has a node.
+/// Returns the resources that an assigned task uses.
 pub(super) fn usage<'a>(
     tasks: &'a HashMap<TaskId, TrackedTask>,
     id: &TaskId,

@@ -21,13 +21,13 @@ use crate::{
 const API: &str = "https://api.cloudflare.com/client/v4";
 /// The most that the list of zones allows.
 const PAGE_SIZE: usize = 50;
-/// Each list is filtered by a name, so it is short.
+/// The maximum number of pages to read of a list. Each list is filtered by a name, so it is short.
 const PAGES_MAX: u64 = 20;
 /// The error codes "record already exists", "identical record already exists" and "record does not
 /// exist".
 const EXISTS: [u64; 2] = [81057, 81058];
 const IS_GONE: [u64; 1] = [81044];
-/// Cloudflare counts the requests of five minutes.
+/// The length of Cloudflare's rate limit window.
 const LIMIT_SECONDS: i64 = 5 * MINUTE;
 
 pub struct Cloudflare<'a> {
@@ -36,7 +36,7 @@ pub struct Cloudflare<'a> {
 }
 
 impl Cloudflare<'_> {
-    /// The zone with its ID and its name servers.
+    /// Looks up the zone at Cloudflare, and returns it with its ID and name servers filled in.
     pub async fn complete(&self) -> Result<DnsZone> {
         let name = &self.zone.name;
         let mut found = self.list(&format!("/zones?name={name}")).await?;
@@ -94,7 +94,7 @@ impl Cloudflare<'_> {
         Err(invalid("Cloudflare has too many TXT records of that name; remove the old ones"))
     }
 
-    /// The errors with the `harmless` codes count as a success.
+    /// Calls Cloudflare's API. Errors whose codes are in `harmless` count as success.
     async fn call(
         &self,
         method: Method,

@@ -17,7 +17,8 @@ use skep_store::{Tables, Tx};
 
 use super::{check::forget_comparison, turn::is_involved};
 
-/// A tag that moves back and forth between more digests than this is not worth following.
+/// The maximum number of tried digests to remember. A tag that alternates between more digests is
+/// not worth following.
 const TRIED_MAX: usize = 20;
 
 /// Gives a service outside of a stack its new image.
@@ -138,7 +139,7 @@ pub fn remember(digests: &mut Vec<String>, digest: &str) {
     digests.truncate(TRIED_MAX);
 }
 
-/// The service and its spec with the image `to`, if it has `from` now.
+/// Returns the service and a copy of its spec with the image `to`, if its current image is `from`.
 fn with_image(tables: &Tables, id: &str, from: &str, to: &str) -> Option<(Service, ServiceSpec)> {
     let service = tables.get_text::<Service>(id)?;
     if image_of(service.task_spec()) != from {

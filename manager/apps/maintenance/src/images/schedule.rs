@@ -38,7 +38,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The wait before a new leader's first daily check, so that leaders that change often send no
 /// requests.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10 * 60);
-/// A registry that has failed is asked again after this time, while the window is open.
+/// The delay before a failed registry lookup is retried, while the window is open.
 const RETRY_SECONDS: i64 = 15 * 60;
 
 /// The last check in a service's window.
@@ -55,7 +55,7 @@ struct Schedule<'m> {
     attempts: BTreeMap<String, Attempt>,
 }
 
-/// Never returns; safe to drop.
+/// Checks for new images and schedules updates. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the schedule");
     let check_at = Instant::now() + FIRST_CHECK_DELAY;
@@ -105,7 +105,8 @@ impl Schedule<'_> {
         Ok(())
     }
 
-    /// The services that have had no check and no update in their open window, by its beginning.
+    /// Returns the services that have had no check and no update in their open window, grouped by
+    /// the time at which the window opened.
     fn due_services(&mut self, now: i64) -> BTreeMap<i64, Vec<Arc<Service>>> {
         let view = self.maintenance.store.view();
         self.attempts.retain(|id, _| view.get_text::<Service>(id).is_some());
@@ -139,7 +140,7 @@ impl Schedule<'_> {
     }
 }
 
-/// The services that get their new images now, and the IDs of those that need another check.
+/// Returns the services to update now, and the IDs of those that need another check.
 fn outdated_and_unchecked(
     tables: &Tables,
     due: &[Arc<Service>],

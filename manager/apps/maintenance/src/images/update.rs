@@ -34,7 +34,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while no update runs. It can be long, because a new update wakes the loop.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Never returns; safe to drop.
+/// Carries out the queued image updates. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::ImageUpdates, "the updates");
     loop {
@@ -258,7 +258,8 @@ impl Step<'_> {
     }
 }
 
-/// Why the update is no longer needed.
+/// Returns a message if the update is obsolete, because a service has a different image or was
+/// removed.
 fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     let changed = update.services.iter().find(|updated| {
         let service = tables.get_text::<Service>(&updated.id);
@@ -267,8 +268,8 @@ fn changed_service(tables: &Tables, update: &ImageUpdate) -> Option<String> {
     changed.map(|service| format!("service {} has got another image, or was removed", service.name))
 }
 
-/// The IDs of the services that are backed up first. An application may migrate any database of its
-/// stack, in a step or when it starts.
+/// Returns the IDs of the services to back up before the update. An application may migrate any
+/// database of its stack, in a deployment step or when it starts.
 fn saved_services(tables: &Tables, update: &ImageUpdate) -> Vec<String> {
     let saved = tables
         .all::<Service>()

@@ -36,17 +36,19 @@ use crate::{
     pace::{self, BUSY_INTERVAL, IDLE_INTERVAL, Pace},
 };
 
-/// How long a round waits for a healthy swarm. A window waits for as long as it is open.
+/// How long a reboot round waits for a healthy swarm. A round in a maintenance window waits for as
+/// long as the window is open.
 const WAIT_SECONDS: i64 = 30 * 60;
 /// The time for tasks to move. It covers the pull of a large image.
 const MOVE_SECONDS: i64 = 5 * 60;
-/// A diagnosis asks all managers, and a command runs a program.
+/// The interval between expensive steps: a diagnosis asks all managers, and a command runs a
+/// program.
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A machine that still reports this long after the last command has not got it.
+/// How long a machine may keep reporting after a command before the command counts as lost.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Never returns; safe to drop.
+/// Carries out reboot rounds. Never returns, and is safe to drop.
 pub async fn run(maintenance: &Maintenance) {
     let mut pace = Pace::new(&maintenance.clock, Activity::Reboots, "the round");
     // The last leader may just have sent a command, so this one begins as if it had sent one.
@@ -148,7 +150,7 @@ impl Step<'_> {
         }
     }
 
-    /// Why the turn of a machine must not begin now.
+    /// Returns the first reason why a machine's turn must not begin now.
     async fn first_obstacle(
         &self,
         machine: &RebootedMachine,
@@ -271,7 +273,8 @@ impl Step<'_> {
         obstacles::why_it_must_stay(self.view, &group.members(), &reports.samples(), node)
     }
 
-    /// A service that is still starting, or else the first problem that `skep doctor` finds.
+    /// Returns a service that is still starting, or else the first problem that `skep doctor`
+    /// finds.
     async fn why_unhealthy(&self, next: Option<&Node>) -> Result<Option<Obstacle>, Status> {
         let manager = &self.maintenance.manager;
         match obstacles::starting_service(self.view, &manager.service_health().await?, next) {

@@ -36,7 +36,7 @@ use tracing::info;
 
 use crate::Maintenance;
 
-/// A cloud turns a machine off this long after the beginning of its shutdown.
+/// How long after the start of a shutdown a cloud provider powers the machine off.
 const SHUTDOWN_SECONDS: i64 = 90;
 /// The time for tasks to move while a shutdown waits. Those with data get their signal after it.
 const SHUTDOWN_MOVE_SECONDS_MIN: i64 = 10;
@@ -47,7 +47,7 @@ const KILL_SECONDS: i64 = 20;
 pub const RETURN_SECONDS: i64 = 10 * 60;
 /// The time for an engine to be back, if its machine keeps running.
 const ENGINE_RETURN_SECONDS: i64 = 60;
-/// More services than a machine runs.
+/// The maximum number of services recorded for a stop. No machine runs this many.
 const SERVICES_MAX: usize = 2_000;
 
 impl Maintenance {
@@ -203,7 +203,7 @@ fn set_availability(
     Ok(())
 }
 
-/// The tasks of services that have not ended on the node.
+/// Returns the service tasks on the node that have not ended.
 pub fn tasks<'t>(tables: &'t Tables, node: &Node) -> impl Iterator<Item = &'t Task> + use<'t> {
     let id = node.id.parse().into_iter();
     let all = id.flat_map(|id| tables.find::<Task>(By::Node(id))).map(|task| &**task);
@@ -231,7 +231,7 @@ fn can_move(tables: &Tables, task: &Task) -> bool {
     machines(tables).any(|other| node_accepts_tasks(other) && constraints.matches(other))
 }
 
-/// The time that the slowest task of the node may take to leave the proxies and to stop.
+/// Returns the seconds that the node's slowest task may take to leave the proxies and stop.
 fn stop_seconds(tables: &Tables, node: &Node) -> i64 {
     let time = |task: &Task| {
         let service = tables.get_text::<Service>(&task.service_id);

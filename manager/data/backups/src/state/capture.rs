@@ -36,7 +36,7 @@ pub struct Capture {
 }
 
 impl BackupSource {
-    /// The swarm with every write that was acknowledged before the call.
+    /// Captures the swarm's state, including every write that was acknowledged before the call.
     pub async fn capture(&self) -> Result<Capture, ReadError> {
         self.raft.read_barrier().await?;
         let created_at = unix_seconds(self.clock.now());
@@ -84,7 +84,7 @@ fn manager(member: &skep_raft::Member, tables: &Tables) -> BackupManager {
     }
 }
 
-/// Number of objects by kind, without kinds that have none.
+/// Counts the objects by kind, omitting kinds that have none.
 fn counts(tables: &Tables) -> BTreeMap<String, u64> {
     let count = |kind| match kind {
         Kind::Node => tables.count::<Node>(),

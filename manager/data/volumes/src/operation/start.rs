@@ -27,13 +27,15 @@ use super::{
 };
 use crate::error::{Result, refuse};
 
-/// How long all tasks must have run, as in an update with the default monitor time.
+/// How long all tasks must keep running for the start to succeed. This equals the default monitor
+/// time of an update.
 const MONITOR_TIME: Duration = Duration::from_secs(5);
-/// How long a task may be without a node.
+/// How long a task may wait to be assigned to a node.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a task may take to pass its health check.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// A task may exit because it needs another one that is still starting.
+/// How long crashes are tolerated during the start. A task may exit because it needs another one
+/// that is still starting.
 const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The engine's words for a container that has not run.
 const NOT_STARTED: &str = "starting container failed";
@@ -45,7 +47,8 @@ struct Obstacle {
 }
 
 impl Runner {
-    /// `is_resumed` says that tasks may have come and gone unseen.
+    /// Waits for the tasks to start on the target. `is_resumed` means that tasks may have started
+    /// and ended unobserved.
     pub(super) async fn await_start(&mut self, is_resumed: bool) -> Result<()> {
         let (since, mut running_since) = (Instant::now(), None);
         // The tasks that the target may have run. They are remembered, because ended ones can be
@@ -84,7 +87,7 @@ fn has_tasks(tables: &Tables, operation: &VolumeOperation) -> bool {
     new_tasks(tables, operation).next().is_some()
 }
 
-/// The tasks on the target that have changed since the volumes were unlocked.
+/// Returns the tasks on the target that have changed since the volumes were unlocked.
 fn new_tasks<'t>(
     tables: &'t Tables,
     operation: &'t VolumeOperation,
@@ -115,7 +118,8 @@ fn could_not_start(task: &Task) -> bool {
             || status_error(task).starts_with(NOT_STARTED))
 }
 
-/// The obstacle with the shortest timeout.
+/// Returns what keeps the tasks from counting as started. Of several obstacles, returns the one
+/// with the shortest timeout.
 fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     let host = &operation.to_hostname;
     let mut volumes = operation.volumes.iter().filter(|name| is_volume(name));

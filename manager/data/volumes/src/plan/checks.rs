@@ -49,7 +49,8 @@ impl Volumes {
     }
 }
 
-/// The operation must be about the copy that tasks use, and must not replace another such copy.
+/// Checks that the operation applies to the copy that tasks use, and does not replace another copy
+/// that is in use.
 pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
     let VolumeOperation { node_id, hostname, to_node_id, to_hostname, .. } = operation;
     for name in operation.volumes.iter().filter(|name| is_volume(name)) {
@@ -116,7 +117,8 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
     Ok(users)
 }
 
-/// A host path has no pin that would bring a task back to it.
+/// Checks that a task that is stopped for a host path will restart on the same node. A host path
+/// has no pin that would bring it back.
 fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperation) -> Result<()> {
     let is_stopped_for = |path: &str| {
         operation.volumes.iter().any(|name| skep_objects::data_names::contains(name, path))
@@ -138,7 +140,8 @@ fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperati
     }
 }
 
-/// A backup does not wait for the operator, because the other backups of its node wait for it.
+/// Returns the error for a service whose update has not ended. A backup does not wait for the
+/// operator, because that would block the node's other backups.
 fn unfinished_update(user: &User, operation: &VolumeOperation) -> VolumeError {
     let (advice, needs_operator) = match UpdatePhase::of(&user.service) {
         UpdatePhase::AwaitsPromotion => ("promote or abort its canaries", true),
@@ -179,8 +182,7 @@ pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
             && (user.is_active() || copies::holders(tables, name).any(|node| node.id == node_id))
 }
 
-/// These volumes, and all others of the node that their users and their data groups need, in
-/// order.
+/// Returns `names` and all other volumes on the node that their users and data groups need, sorted.
 pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<String> {
     let (mut users, mut all) = (users::all(tables), BTreeSet::from_iter(names.iter().cloned()));
     users.retain(|user| user.may_be_on(node_id));

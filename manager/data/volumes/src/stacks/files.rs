@@ -32,7 +32,7 @@ use crate::{
     pins::check_idle,
 };
 
-/// Bounds the records that a user can create without any volume.
+/// The maximum number of a stack's file lists, which a user can create without any volume.
 const LISTS_MAX: usize = 1_000;
 const TOO_MANY: &str = "the project has too many files in volumes; put some into images";
 const FRAME_BYTES: usize = 256 << 10;
@@ -43,7 +43,7 @@ const UNFINISHED: &[u8] = b"-";
 /// The options of a merge of files into a volume.
 #[derive(Clone, Copy, Default)]
 pub struct MergeOptions {
-    /// Only compare.
+    /// Compare the files, but change nothing.
     pub dry_run: bool,
     /// Make the other changes if some are not possible.
     pub is_partial: bool,
@@ -60,7 +60,8 @@ struct Lists<'f> {
 }
 
 impl Volumes {
-    /// `contents` has the changed files, by their paths. With a conflict, nothing is changed.
+    /// Merges files into a volume. `contents` has the changed files, by path. If there is a
+    /// conflict, nothing is changed.
     pub async fn merge_files(
         &self,
         request: &MergeFilesRequest,
@@ -248,8 +249,9 @@ impl Volumes {
         Ok(self.store.update(save).await?)
     }
 
-    /// The changes for a volume whose data was replaced since its files were compared; `None` for
-    /// any other. Completes `wanted` with what only the leader knows.
+    /// Returns the changes for a volume whose data was replaced since its files were compared, or
+    /// `None` for any other volume. Also fills in the fields of `wanted` that only the leader
+    /// knows.
     fn after_replacement(
         &self,
         current: &VolumeFiles,
@@ -310,7 +312,8 @@ impl Volumes {
     }
 }
 
-/// A client before 0.7 does not know which paths are data, and would merge its files into them.
+/// Refuses changes to data paths from a client before 0.7. Such a client does not know which paths
+/// are data, and would merge its files into them.
 fn check_older_client(
     current: &VolumeFiles,
     wanted: &VolumeFiles,
@@ -330,7 +333,7 @@ fn check_older_client(
     Ok(())
 }
 
-/// A simulated node has no files, so each change succeeds.
+/// Returns the outcome on a simulated node, which has no files, so that every change succeeds.
 fn simulated(changes: &[Change]) -> Outcome {
     let files = changes.iter().filter(|change| matches!(change.kind(), Kind::File | Kind::Link));
     let written = files.map(|change| change.path.clone()).collect();

@@ -18,11 +18,11 @@ use skep_store::Tables;
 pub use self::files::MergeOptions;
 use crate::{Volumes, operation::tasks_on};
 
-/// Nodes that are asked at a time.
+/// The maximum number of nodes that are asked concurrently.
 const QUESTIONS_MAX: usize = 32;
 
 impl Volumes {
-    /// The names of the volumes that have or had data.
+    /// Returns the names of the volumes selected by `owns` that have or had data.
     pub async fn with_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
         let keys = keys(&self.store.view(), owns);
         let asked = Vec::from_iter(keys.into_iter().map(|key| self.name_if_used(key)));
@@ -30,7 +30,7 @@ impl Volumes {
         Vec::from_iter(BTreeSet::from_iter(names.into_iter().flatten()))
     }
 
-    /// The names of the volumes whose data a node keeps since their removal.
+    /// Returns the names of the removed volumes selected by `owns` whose data a node still keeps.
     pub fn with_kept_data(&self, owns: impl Fn(&Tables, &str) -> bool) -> Vec<String> {
         let view = self.store.view();
         let kept = crate::kept::list(&view, &self.reports.samples(), &[]).into_iter();
@@ -38,7 +38,8 @@ impl Volumes {
         Vec::from_iter(BTreeSet::from_iter(removed.map(|kept| kept.name)))
     }
 
-    /// In doubt a volume has data. An empty one that no task has had is what a seed may leave.
+    /// Returns the volume's name if this copy has or had data, or if that is in doubt. An empty
+    /// volume that no task has used does not count, because a seed may leave one behind.
     async fn name_if_used(&self, [name, node_id]: [String; 2]) -> Option<String> {
         let view = self.store.view();
         let pin = pins::get(&view, &name, &node_id);
@@ -58,7 +59,7 @@ impl Volumes {
     }
 }
 
-/// The name and the node of each copy and each pin with such a name.
+/// Returns the volume name and node of each copy and pin whose name satisfies `is_meant`.
 fn keys(tables: &Tables, is_meant: impl Fn(&Tables, &str) -> bool) -> BTreeSet<[String; 2]> {
     existing::keys(tables).into_iter().filter(|[name, _]| is_meant(tables, name)).collect()
 }

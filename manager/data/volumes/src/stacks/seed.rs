@@ -39,13 +39,15 @@ use crate::{
     questions::survey::Survey,
 };
 
-/// Bounds the records that a user can create without any service.
+/// The limit on seeded volumes, whose records a user can create without any service.
 const VOLUMES_MAX: usize = 1_000;
-/// Bounds the work of choosing a node, and the command for it.
+/// The maximum length of a list in a seed request. It bounds the work of choosing a node, and the
+/// size of the node's command.
 const LIST_MAX: usize = 1_000;
 
 impl Volumes {
-    /// Never replaces data. `archive` must end with an error if it is incomplete.
+    /// Fills a new volume from `archive`. Never replaces existing data. `archive` must end with an
+    /// error if it is incomplete.
     pub async fn seed(
         &self,
         request: &SeedVolumeRequest,
@@ -161,7 +163,7 @@ fn check_pin(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
     Ok(())
 }
 
-/// The labels of the new volume: those of its mount, and the stack's name.
+/// Returns the labels for the new volume: those of its mount, and the stack's name.
 fn labels(request: &SeedVolumeRequest) -> BTreeMap<String, String> {
     let mut all = request.services.iter().flat_map(|spec| mounts(spec.task.as_deref()));
     let options = all

@@ -60,7 +60,8 @@ impl Addresses {
         }
     }
 
-    /// The managers for an engine that has stored these.
+    /// Returns the manager addresses to give to an engine that has `stored` now. A stored address
+    /// of the local manager is kept.
     pub fn managers_after(&self, stored: &[Remote]) -> Vec<Remote> {
         let local = stored.iter().find(|remote| self.is_local(&remote.node_id, &remote.addr));
         let choose = |manager: &Remote| {
@@ -73,7 +74,8 @@ impl Addresses {
         ip_of(addr).is_some_and(|ip| self.own.former.contains(&ip))
     }
 
-    /// Behind NAT, the engine reaches its own daemon over loopback.
+    /// Returns whether this is the local daemon at a loopback address, which is how the engine
+    /// reaches it behind NAT.
     fn is_local(&self, node_id: &str, addr: &str) -> bool {
         node_id == self.daemon_id && ip_of(addr).is_some_and(|ip| ip.is_loopback())
     }
@@ -97,7 +99,7 @@ mod tests {
         Remote { node_id: node_id.into(), addr: addr.into() }
     }
 
-    /// The manager m1, which has moved from 192.0.2.1 to 192.0.2.9.
+    /// Returns the addresses of the manager m1, which has moved from 192.0.2.1 to 192.0.2.9.
     fn moved() -> Addresses {
         let own = AddressState {
             current: Some([192, 0, 2, 9].into()),

@@ -117,7 +117,8 @@ impl Repair {
         Ok(true)
     }
 
-    /// An engine with a session is left alone, whatever its certificate says.
+    /// Returns the fault of an engine whose certificate is not valid at the current date, or was
+    /// replaced. An engine with a session is left alone, whatever its certificate says.
     fn date_fault(
         &self,
         node: &Node,
@@ -136,7 +137,7 @@ impl Repair {
     }
 }
 
-/// The engine's certificate, if the engine is a worker in the swarm of this node.
+/// Returns the engine's certificate and identity, if the engine is a worker in this node's swarm.
 async fn own_certificate(
     node: &Node,
     engine: &EngineInfo,

@@ -19,7 +19,8 @@ use x509_parser::{
 /// The policies of the CA/Browser Forum. A public CA names one of them in each certificate.
 const PUBLIC_POLICIES: &str = "2.23.140.1.";
 
-/// `chain` begins with the leaf.
+/// Returns what is wrong with a served certificate chain, if anything. `chain` begins with the
+/// leaf.
 pub fn fault(
     chain: &[CertificateDer<'_>],
     name: &ServerName<'_>,
@@ -63,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    /// The extension with the policy "domain validated".
+    /// Builds a certificate policies extension with the policy "domain validated".
     fn public_policy() -> CustomExtension {
         let content = vec![0x30, 10, 0x30, 8, 6, 6, 0x67, 0x81, 0x0c, 1, 2, 1];
         CustomExtension::from_oid_content(&[2, 5, 29, 32], content)

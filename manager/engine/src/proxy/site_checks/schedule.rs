@@ -11,25 +11,25 @@ use skep_proto::skep::{
 };
 use tokio::time::Instant;
 
-/// Traefik needs a moment to read a new route.
+/// The delay before the first check of a new route, which Traefik needs a moment to load.
 const FIRST_DELAY: Duration = Duration::from_secs(4);
-/// For a name that works. With the confirmation and the delay of notifications, a site that
-/// hangs is reported within 100 s.
+/// The interval between checks of a working site. Together with the confirmation and the
+/// notification delay, a site that hangs is reported within 100 s.
 const INTERVAL: Duration = Duration::from_secs(50);
-/// After a failure that is not reported yet …
+/// The delay before the next check after a failure that is not reported yet.
 const RETRY_DELAY: Duration = Duration::from_secs(4);
-/// … and after one that is.
+/// The interval between checks of a site whose failure has been reported.
 const FAILING_INTERVAL: Duration = Duration::from_secs(10);
 /// The confirmation delay while the proxy may be ordering a certificate itself.
 const ORDER_DELAY: Duration = Duration::from_secs(5 * 60);
-/// For this long, an expired certificate is requested as often as a site that fails. The date may
-/// be wrong, and the failure must end soon after its correction.
+/// How long a site with an expired certificate is checked as often as a failing site. The machine's
+/// clock may be wrong, and the failure must clear soon after it is corrected.
 const WRONG_DATE_PERIOD: Duration = Duration::from_secs(2 * 60);
 /// The time between two requests for names that work. It bounds the cost of an idle swarm.
 const ROUTINE_GAP: Duration = Duration::from_secs(3);
 /// The time between any two requests.
 const GAP: Duration = Duration::from_millis(250);
-/// Bounds the node's report.
+/// The maximum number of failures in the node's report.
 const REPORTED_MAX: usize = 200;
 
 #[derive(Default)]
@@ -75,7 +75,8 @@ impl Site {
 }
 
 impl Schedule {
-    /// A name whose route has changed is requested soon, and keeps its failure until then.
+    /// Replaces the list of checks. A name whose route has changed is checked soon, and keeps its
+    /// failure until then.
     pub fn replace(&mut self, checks: Vec<SiteCheck>, now: Instant) {
         let mut before = std::mem::take(&mut self.sites);
         for check in checks {
@@ -98,13 +99,14 @@ impl Schedule {
         }
     }
 
-    /// When [`Schedule::start`] has the next request.
+    /// Returns when [`Schedule::start`] will have the next request.
     pub fn next_start(&self) -> Option<Instant> {
         let earliest = self.sites.values().filter_map(|site| self.ready_at(site)).min()?;
         Some(self.last_start.map_or(earliest, |last| earliest.max(last + GAP)))
     }
 
-    /// The request to make now: of those that may start, the one that has been due for longest.
+    /// Starts and returns the check to make now: among those that may start, the one that has been
+    /// due the longest.
     pub fn start(&mut self, now: Instant) -> Option<SiteCheck> {
         if self.last_start.is_some_and(|last| now < last + GAP) {
             return None;
@@ -161,7 +163,7 @@ impl Schedule {
         };
     }
 
-    /// The revisions of the services whose present tasks have answered for all names.
+    /// Returns the revisions of the services whose current tasks have answered for all their names.
     pub fn answering(&self) -> AnsweringSites {
         let revision = |site: &Site| site.check.revision;
         let mut revisions: BTreeSet<u64> = self.sites.values().map(revision).collect();
@@ -171,7 +173,7 @@ impl Schedule {
         AnsweringSites { revisions: revisions.into_iter().collect() }
     }
 
-    /// The confirmed failures.
+    /// Returns the confirmed failures, up to the limit of a report.
     pub fn failures(&self) -> Vec<SiteFailure> {
         self.sites.values().filter_map(|site| site.reported.clone()).take(REPORTED_MAX).collect()
     }

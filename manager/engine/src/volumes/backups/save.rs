@@ -55,7 +55,7 @@ impl Volumes {
         command: &VolumeCommand,
         progress: &Progress,
     ) -> Done<ResticProgress> {
-        // It does not expire while this command has it.
+        // The transfer does not expire while this command holds it.
         let transfer = self.transfers.lock().get(&command.name, command.transfer_id)?;
         let path = match &*transfer.incoming.lock().await {
             Incoming::Open(target) => target.path().to_owned(),
@@ -88,7 +88,8 @@ impl Volumes {
     }
 }
 
-/// A host path has no mark.
+/// Checks that a volume has the data mark that the command expects. A host path has no mark, and
+/// always passes.
 async fn check_mark(folder: &Path, command: &VolumeCommand) -> Done {
     if skep_objects::data_names::path(&command.name).is_some() {
         return Ok(());

@@ -30,9 +30,11 @@ use super::{
 };
 
 const PREFIX: &str = "skep-kept-";
-/// Tells people whose data it is. A power cut can lose labels, so nothing reads it.
+/// The label that tells people whose data a kept volume holds. No code reads it, because a power
+/// cut can lose labels.
 const LABEL: &str = "skep.kept-of";
-/// Bounds a report and an answer. Older data is listed when newer data is gone.
+/// The maximum number of entries in a report or an answer. Older data is listed once newer data is
+/// gone.
 const LISTED_MAX: usize = 1_000;
 
 /// One kept volume.
@@ -50,7 +52,7 @@ impl Kept {
         self.description.as_ref().is_some_and(|description| description.volume == volume)
     }
 
-    /// The description, unless the volume is due to be deleted.
+    /// Returns the description of the kept data, unless it has expired and is due to be deleted.
     fn current(&self, now_millis: i64) -> Option<&Description> {
         self.description.as_ref().filter(|description| !description.has_expired(now_millis))
     }
@@ -102,7 +104,7 @@ impl KeptVolumes {
         KeptVolumes { docker, state, making_room, has_data }
     }
 
-    /// All kept volumes: first the leftovers, and then the oldest.
+    /// Lists all kept volumes: the leftovers first, and then the others from the oldest on.
     pub async fn list(&self) -> Result<Vec<Kept>, Status> {
         let volumes = self.docker.volumes().await?;
         self.among(&volumes).await
@@ -133,7 +135,7 @@ impl KeptVolumes {
         Ok(all)
     }
 
-    /// The data that has not expired, of one volume or of all, the newest first.
+    /// Lists the kept data that has not expired, newest first, for one volume or for all.
     pub fn messages(&self, all: &[Kept], volume: Option<&str>) -> Vec<KeptData> {
         let (state, now) = (self.state.lock(), now_millis());
         let chosen = all.iter().rev().filter(|kept| volume.is_none_or(|name| kept.is_of(name)));

@@ -20,7 +20,8 @@ use crate::{
     update::report::IN_PROGRESS,
 };
 
-/// An update that is replaced sooner counts as a step of its own, as in a script.
+/// How long an update must have run to count as stuck when it is replaced. One that is replaced
+/// sooner counts as a step of its own, as in a script.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a new spec is refused.
@@ -37,8 +38,9 @@ pub enum BeginError {
     Unreadable(#[from] ReadError),
 }
 
-/// The canary update for `new`, which is `old` with its next spec. `new` gets the stable spec as
-/// its previous one, and with canaries its update status. `version` is that of the store.
+/// Begins a canary update, if `new` needs one. `new` is the service `old` with its next spec. It
+/// gets the stable spec as its previous spec and, if there are canaries, its update status.
+/// `version` is the store's version.
 pub fn begin(
     tables: &Tables,
     old: &Service,

@@ -101,7 +101,7 @@ pub(crate) struct ServiceMoves {
     replicas: usize,
     /// Slots with a running task.
     running: BTreeSet<Slot>,
-    /// Those that can be relied on: their task has not just been restarted.
+    /// The slots that can be relied on, because their task has not just been restarted.
     up: BTreeSet<Slot>,
     /// Slots in which a move is under way, or was within the update delay.
     moving: BTreeSet<Slot>,
@@ -161,7 +161,7 @@ impl ServiceMoves {
         }
     }
 
-    /// A move begins.
+    /// Records that a move of the slot has begun.
     pub(crate) fn begin(&mut self, slot: Slot) {
         self.moving.insert(slot);
     }
@@ -184,7 +184,7 @@ fn update_wait(tables: &Tables, service: &Service) -> Option<MoveWait> {
     }
 }
 
-/// Since when the task runs, on a node that keeps it.
+/// Returns since when the task has been running, unless its node is unavailable.
 fn running_since(tables: &Tables, task: &Task) -> Option<UnixMicros> {
     let runs = is_alive(task) && state(task) == TaskState::Running as i32;
     let status = task.status.as_ref().filter(|_| runs && !is_unavailable(node_of(task, tables)));

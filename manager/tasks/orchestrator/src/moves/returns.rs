@@ -21,8 +21,8 @@ use skep_store::{Commit, Event, Kind, Selector, Store, Tables};
 
 use super::rebalance::{mark, rebalance};
 
-/// How long every node that came back must have stayed. Nothing moves to a node that comes and
-/// goes.
+/// How long every returned node must have been up before tasks move back. This keeps tasks off a
+/// flapping node.
 const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Nodes that came back, and since when they accept tasks.
@@ -34,8 +34,8 @@ struct Returns {
 }
 
 impl Returns {
-    /// A new leader does not know which nodes came back recently, so all count. If the tasks are
-    /// spread evenly, nothing moves.
+    /// Treats all nodes that accept tasks as just returned, because a new leader does not know
+    /// which ones came back recently. If the tasks are spread evenly, nothing moves.
     fn of(tables: &Tables, now: SystemTime) -> Returns {
         let accepting = tables.all::<Node>().filter(|node| node_accepts_tasks(node));
         let mut returns = Returns::default();
@@ -71,7 +71,7 @@ impl Returns {
         }
     }
 
-    /// The time at which all returned nodes have been up for long enough.
+    /// Returns the time at which all returned nodes have been up for long enough.
     fn due_at(&self) -> Option<SystemTime> {
         self.by_time.last().map(|(since, _)| *since + STAY_MIN)
     }
@@ -121,7 +121,8 @@ fn services_to_spread(tables: &Tables) -> Vec<ServiceId> {
     services
 }
 
-/// A refused write is not repeated: the next leader looks again, and so does the next return.
+/// Plans moves that rebalance the services. A refused write is not retried, because the next leader
+/// checks again, as does the next return of a node.
 async fn spread_evenly(store: &Store, now: SystemTime) {
     let view = store.view();
     let services = services_to_spread(&view);

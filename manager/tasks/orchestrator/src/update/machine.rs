@@ -83,7 +83,8 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// An update to this version of the spec. `announce`: its start has to be reported.
+    /// Creates an update to this version of the spec. `announce` means that its start must be
+    /// reported.
     pub(super) fn new(version: Option<Version>, plan: UpdatePlan, announce: bool) -> Update {
         Update {
             version,
@@ -192,7 +193,8 @@ impl Update {
         (actions, None)
     }
 
-    /// The slot was started: with this task, or nothing had to be done.
+    /// Records that the update of a slot has begun with `task`. `None` means that nothing had to be
+    /// done.
     pub(crate) fn began(&mut self, slot: Slot, task: Option<NewTask>, now: UnixMicros) {
         match task {
             None => self.leave(slot, now),
@@ -241,7 +243,7 @@ impl Update {
         }
     }
 
-    /// A starting task was moved to another node. The new task takes its slot.
+    /// Tracks the task `to` in place of the slot's starting task, which was moved to another node.
     pub(crate) fn moved(&mut self, slot: Slot, to: TaskId) {
         if let Some(phase @ Phase::Starting(_)) = self.in_change.get_mut(&slot) {
             let Phase::Starting(from) = std::mem::replace(phase, Phase::Starting(to)) else {
@@ -262,7 +264,7 @@ impl Update {
         self.watched.contains_key(&task)
     }
 
-    /// The tasks that have to start.
+    /// Returns the new tasks that are not running yet.
     pub(crate) fn starting(&self) -> Vec<TaskId> {
         let starting = |phase: &Phase| match phase {
             Phase::Starting(task) => Some(*task),
@@ -277,7 +279,7 @@ impl Update {
             && self.in_change.keys().any(|slot| self.retried.contains(slot))
     }
 
-    /// The turn of the slot is over, if it was this task's.
+    /// Ends the slot's turn if the slot was waiting for this task to start.
     fn finish(&mut self, slot: Slot, task: TaskId, now: UnixMicros) {
         if self.in_change.get(&slot) == Some(&Phase::Starting(task)) {
             self.rest(slot, now);
@@ -328,7 +330,7 @@ impl Update {
         self.in_change.remove(&slot);
     }
 
-    /// The result, if there are too many failures.
+    /// Returns the outcome of the update if its failures exceed the allowed ratio.
     fn judge(&mut self) -> Option<UpdateOutcome> {
         let task = self.failed.take()?;
         let ratio = self.failures as f32 / self.total.max(1) as f32;

@@ -125,8 +125,8 @@ impl Volumes {
         self.put(id, Some(volume.into()));
     }
 
-    /// A volume for each mount on this node. Of the tasks there, only those in `node` count, so a
-    /// successor can share the volumes of its predecessor.
+    /// Chooses a volume for each mount on this node. Only the tasks listed in `node` count as
+    /// users, so a successor can share the volumes of its predecessor.
     pub fn choose<'m>(
         &self,
         requirements: &'m Requirements,
@@ -158,7 +158,7 @@ impl Volumes {
         in_use.map_or(Ok(attachments), Err)
     }
 
-    /// The member of the mount's group that the slot keeps.
+    /// Returns the volume in the mount's group that the task's slot already owns.
     fn kept(
         &self,
         requirements: &Requirements,
@@ -229,7 +229,7 @@ impl Volumes {
         rules::check_use(volume, new, others.map(|(_, user)| *user))
     }
 
-    /// The number of other volumes of this plugin that the node has or gets.
+    /// Counts the other volumes of this plugin that the node has or is about to get.
     fn count_others(
         &self,
         id: VolumeId,

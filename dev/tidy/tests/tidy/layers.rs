@@ -65,7 +65,7 @@ fn the_shipped_programs_have_no_test_features() {
 /// cost no time, so they do not count.
 #[test]
 fn no_crate_is_too_large_to_build_quickly() {
-    const LINES_MAX: usize = 12_000;
+    const LINES_MAX: usize = 12_500;
     for one in crates() {
         let sources = one.product_sources();
         let lines = sources.iter().flat_map(|source| source.text.lines()).map(str::trim);

@@ -14,7 +14,7 @@ use skep_node::{config::MANAGER_PORT, logging::LogFormat};
 
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";
-/// Where operators reach a daemon.
+/// The default path of the control socket, through which operators reach a daemon.
 pub const DEFAULT_CONTROL: &str = "/run/skep/control.sock";
 /// The most managers of `skepd dev`.
 pub const DEV_MANAGERS_MAX: u8 = 9;
@@ -204,7 +204,7 @@ pub enum DockerAddress {
     Unix(PathBuf),
     /// A TCP address, with TLS unless it is on loopback.
     Tcp(SocketAddr),
-    /// Nowhere.
+    /// The API is not served.
     None,
 }
 

@@ -21,7 +21,7 @@ pub const TIMING_FAST: &str = "fast";
 /// Pause before a write that did not succeed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether a cluster with this spec ticks fast.
+/// Returns whether the spec selects fast raft timing: its `TIMING_LABEL` is `TIMING_FAST`.
 pub fn ticks_fast(spec: &ClusterSpec) -> bool {
     let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
     labels.and_then(|labels| labels.get(TIMING_LABEL)).is_some_and(|value| value == TIMING_FAST)

@@ -18,7 +18,7 @@ use async_trait::async_trait;
 /// A member of the raft group, as this manager sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// Its raft id; never used again once removed.
+    /// The member's raft ID. The ID of a removed member is never reused.
     pub raft_id: u64,
     /// The node that it runs on.
     pub node_id: String,
@@ -57,9 +57,9 @@ pub enum RaftGroupError {
          ({reachable} of the {remaining} remaining managers can be reached, {needed} are needed)"
     )]
     QuorumLoss {
-        /// Remaining reachable members.
+        /// The number of members that would remain and are reachable.
         reachable: usize,
-        /// Remaining members.
+        /// The number of members that would remain after the change.
         remaining: usize,
         /// Reachable members that the change needs.
         needed: usize,

@@ -20,7 +20,7 @@ use crate::apply::{Writer, apply_one, has_room};
 /// The user or credential that a revocation has removed in addition to grants, if any.
 #[derive(Clone, Copy)]
 pub enum Revoked<'r> {
-    /// Nothing else.
+    /// Only grants were removed, and no user or credential.
     Grants,
     /// The user with this name, whose groups may still have grants.
     User(&'r str),

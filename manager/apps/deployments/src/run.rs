@@ -62,7 +62,7 @@ struct Controllers {
     deployer: Deployer,
     /// Tells the controller of each stack that it has changed.
     changed: BTreeMap<String, Arc<Notify>>,
-    /// Each returns the name of its stack.
+    /// The task of each controller. It returns the name of its stack when it ends.
     tasks: JoinSet<String>,
 }
 
@@ -275,7 +275,8 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
     }
 }
 
-/// Whether the change of a service may make its volumes need other files.
+/// Returns whether the old or the new version of the service has the label that lists files for its
+/// volumes. If so, the change may make the volumes need other files.
 fn has_files(change: &Change<Service>) -> bool {
     let mut versions = change.old.iter().chain(&change.new);
     versions.any(|service| files::label(service.task_spec()).is_some())

@@ -49,7 +49,12 @@ impl Deployer {
     }
 }
 
-/// Whether a service may return to an earlier spec.
+/// Returns whether the service `old` may be reverted to the earlier `spec`: the objects that the
+/// spec refers to must exist, no other stack may have its names, and the revert must be a valid
+/// update.
+///
+/// `is_restricted` means that the author is not an administrator. The service must then also belong
+/// to a stack whose policy allows the spec.
 pub(crate) fn may_run(tx: &Tx, old: &Service, spec: &ServiceSpec, is_restricted: bool) -> bool {
     let is_allowed = |stack| Checker::new(tx, stack).service(old.spec.as_ref(), spec).is_ok();
     (!is_restricted || stack_of(old).is_some_and(is_allowed))

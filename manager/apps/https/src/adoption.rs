@@ -28,7 +28,7 @@ const ADD_ZONE: &str = "add the name's zone with 'skep certificate dns add'";
 /// The proxies. While the swarm has none, the services with Traefik's image.
 pub struct Traefiks<'t> {
     services: Vec<&'t Service>,
-    /// One for each service.
+    /// The Traefik options of each entry of `services`.
     pub options: Vec<TraefikOptions>,
     are_proxies: bool,
 }

@@ -97,7 +97,7 @@ pub struct Proxies {
     /// The longest time after which a node gets its command although nothing has changed.
     pub repeat_interval: Duration,
     pub challenges: watch::Sender<Challenges>,
-    /// By the ID of the daemon.
+    /// The result of the delivery to each node, by the node ID of its daemon.
     pub delivered: watch::Sender<BTreeMap<String, Delivered>>,
 }
 

@@ -35,7 +35,7 @@ struct Renewals<'h> {
     https: &'h Https,
     /// The challenge that checks ask for. Another swarm has another one.
     token: String,
-    /// By name.
+    /// The workers that run the certificate jobs, by certificate name.
     workers: Workers<String, JobWorker>,
     permits: BTreeMap<Job, Arc<Semaphore>>,
     checked_at: BTreeMap<String, i64>,

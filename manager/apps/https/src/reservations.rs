@@ -57,7 +57,7 @@ struct Holder {
 }
 
 struct State {
-    /// By the ID of the daemon.
+    /// The daemons that may hold a proxy file with task addresses, by their node ID.
     holders: BTreeMap<String, Holder>,
     /// The daemons on whose nodes a proxy may be running.
     with_proxy: BTreeSet<String>,
@@ -218,7 +218,8 @@ fn record<'h>(holders: impl Iterator<Item = (&'h str, &'h Holder)>) -> RoutedAdd
     }
 }
 
-/// Whether another task may have got an address since the file was made.
+/// Returns whether the proxy file routes to an unreserved address whose task has ended or is gone.
+/// Another task may have got that address since the file was built.
 fn has_lost_address(tables: &Tables, routed: &Routed) -> bool {
     let stored = routed_addresses::get(tables).unreadable_as_absent();
     let reserved = routed_addresses::decode(&stored.addresses);

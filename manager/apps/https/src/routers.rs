@@ -46,7 +46,9 @@ impl<'t> Matcher<'t> {
         }
     }
 
-    /// Whether this gets all requests of another matcher for the same name.
+    /// Returns whether this matcher takes all requests from `other`, a matcher for the same host
+    /// name. It must belong to another router, have a higher priority and the same TLS setting, not
+    /// be partial, and cover the path and the entry points of `other`.
     fn hides(&self, other: &Matcher<'_>) -> bool {
         let has_entry_points = if other.entry_points.is_empty() {
             other.has_tls && is_secure(&self.entry_points)

@@ -122,7 +122,8 @@ impl<'t> Sites<'t> {
         all.filter(|entry| self.has(service, &claim(entry))).collect()
     }
 
-    /// Whether the list of certificates shows the name with this service.
+    /// Returns whether the service owns the host name. The list of certificates shows each name
+    /// with its owner.
     pub fn is_owner(&self, service: &Service, name: &str) -> bool {
         self.owners.get(name).is_some_and(|owner| owner.id == service.id)
     }

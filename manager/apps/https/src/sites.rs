@@ -32,7 +32,7 @@ pub struct Sites<'t> {
     pub claims: BTreeMap<Claim, &'t Service>,
     /// The service of each name, chosen in the same way. One with the whole name comes first.
     pub owners: BTreeMap<String, &'t Service>,
-    /// By their names.
+    /// The routes to dashboards, by host name.
     pub dashboards: BTreeMap<String, DashboardRoute>,
     pub records: BTreeMap<String, SiteCertificate>,
     pub unreadable: Vec<ReadError>,
@@ -102,7 +102,7 @@ impl<'t> Sites<'t> {
         self.owners.keys().chain(of_dashboards)
     }
 
-    /// Whether a service or a dashboard has the name.
+    /// Returns whether a service or a dashboard uses this host name.
     pub fn has_name(&self, name: &str) -> bool {
         self.owners.contains_key(name) || self.dashboards.contains_key(name)
     }
@@ -148,7 +148,9 @@ impl<'t> Sites<'t> {
         nodes.map(|node| reporter(node).to_owned()).collect()
     }
 
-    /// Whether the leader orders certificates for the name.
+    /// Returns whether the leader orders certificates for the record's name. It does if an order
+    /// was requested. Otherwise no wildcard may cover the name, and the certificate must be an
+    /// adopted one, or an ordered one whose name is still in use.
     pub fn is_ordered(&self, record: &SiteCertificate, now: i64) -> bool {
         let is_wanted = match record.source() {
             Source::Ordered => self.has_name(&record.name),
@@ -167,7 +169,8 @@ pub fn is_valid(record: &SiteCertificate, now: i64) -> bool {
     record.issued.as_ref().is_some_and(|issued| now < issued.not_after)
 }
 
-/// Whether the service may be a proxy, or has host names.
+/// Returns whether the service matters for HTTPS: its current or previous spec is that of a proxy,
+/// or it has the HTTPS label or Traefik routers.
 pub fn is_relevant(service: &Service) -> bool {
     service.spec.iter().chain(&service.previous_spec).any(|spec| is_proxy(spec.task.as_deref()))
         || skep_objects::labels::has(service, skep_objects::labels::HTTPS)

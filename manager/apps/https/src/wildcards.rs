@@ -47,7 +47,8 @@ impl Sites<'_> {
         (!has_its_own && (covers || is_valid(wildcard, now))).then_some(wildcard)
     }
 
-    /// Whether a wildcard makes orders for the name unnecessary.
+    /// Returns whether a wildcard certificate covers the name and `now` is before its
+    /// `covers_until` time. The name then needs no certificate of its own.
     pub fn is_covered(&self, name: &str, now: i64) -> bool {
         self.wildcard(name, now).is_some_and(|wildcard| now < covers_until(wildcard))
     }

@@ -19,7 +19,7 @@ use super::{
     redact, validate, wanted,
 };
 
-/// One cluster: there is one.
+/// Returns the cluster with the requested ID, without its secrets. A swarm has only one cluster.
 pub(super) async fn get(
     control: &ControlService,
     request: GetClusterRequest,

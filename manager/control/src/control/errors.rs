@@ -26,7 +26,7 @@ pub enum ControlError {
     /// There is no such object.
     #[error("{kind} {key} not found")]
     NotFound {
-        /// The kind.
+        /// The kind of object that was looked up.
         kind: Kind,
         /// The id or name that was asked for.
         key: String,

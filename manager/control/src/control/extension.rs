@@ -16,7 +16,7 @@ use super::{
 /// An error message names at most this many resources. More would not help the reader.
 const RESOURCES_NAMED_MAX: usize = 5;
 
-/// One extension.
+/// Returns the extension with the requested ID.
 pub(super) async fn get(
     control: &ControlService,
     request: GetExtensionRequest,

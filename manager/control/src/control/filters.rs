@@ -144,7 +144,8 @@ pub(super) fn any_or_empty<T: PartialEq>(values: &[T], actual: &T) -> bool {
     values.is_empty() || values.contains(actual)
 }
 
-/// No filter has more values than are worth holding each object against.
+/// Rejects a filter with more than `FILTER_VALUES_MAX` values, because each object is compared with
+/// each value.
 pub(super) fn bounded(len: usize, what: &str) -> Result<(), ControlError> {
     if len <= FILTER_VALUES_MAX {
         Ok(())

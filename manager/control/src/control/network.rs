@@ -26,7 +26,7 @@ use super::{
     id_of, network_status, usage, validate, wanted,
 };
 
-/// One network, by id or by name.
+/// Returns the network with the requested ID or name.
 pub(super) async fn get(
     control: &ControlService,
     request: GetNetworkRequest,

@@ -10,7 +10,7 @@ use skep_store::Tables;
 
 use super::errors::ControlError;
 
-/// Whether the `appdata` of a request asks for it.
+/// Returns whether the `appdata` of a request asks for the status of the networks.
 pub(super) fn is_asked(appdata: Option<&Any>) -> Result<bool, ControlError> {
     let asked = network_status::is_asked(appdata);
     asked.map_err(|error| ControlError::argument(format!("appdata cannot be read: {error}")))

@@ -18,7 +18,7 @@ use super::{
     id_of, redact, validate, wanted,
 };
 
-/// One resource.
+/// Returns the resource with the requested ID, redacted.
 pub(super) async fn get(
     control: &ControlService,
     request: GetResourceRequest,

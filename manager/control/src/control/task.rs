@@ -20,7 +20,7 @@ use super::{
     id_of, wanted,
 };
 
-/// One task.
+/// Returns the task with the requested ID.
 pub(super) async fn get(
     control: &ControlService,
     request: GetTaskRequest,

@@ -33,7 +33,7 @@ use super::{
 /// volume follows, and the value is its name.
 const REMOVED_PREFIX: &str = "skep.removed-volume.";
 
-/// One volume.
+/// Returns the volume with the requested ID.
 pub(super) async fn get(
     control: &ControlService,
     request: GetVolumeRequest,

@@ -185,7 +185,8 @@ fn is_dumped_by(source: &Source, name: &str) -> bool {
     selections.any(|selection| selection.dumped.iter().any(|dumped| dumped == name))
 }
 
-/// Whether a restore has chosen this part of a run.
+/// Returns whether one of the volumes chosen for a restore has a backup of the same volume and run
+/// as `part`.
 fn is_among(part: &Backup, chosen: &[&RunVolume]) -> bool {
     let mut backups = chosen.iter().filter_map(|volume| volume.backup.as_ref());
     backups.any(|other| other.volume == part.volume && other.is_of_same_run(part))
@@ -195,7 +196,7 @@ fn has_lost_part(catalog: &Catalog, backup: &Backup) -> bool {
     catalog.of_run(backup).count() < backup.parts as usize
 }
 
-/// Whether the run of a backup is incomplete.
+/// Returns whether the run that made this backup lacks the backup of one of its parts.
 fn lacks_part(choice: &Choice, backup: &Backup) -> bool {
     if backup.parts > 0 || backup.kind() != Kind::Files {
         return has_lost_part(&choice.catalog, backup);

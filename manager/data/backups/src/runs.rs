@@ -44,7 +44,8 @@ pub fn of_kind(kind: Kind) -> BackupRun {
     BackupRun { kind: kind.into(), timeout_seconds, ..Default::default() }
 }
 
-/// Whether both would use the same volume, or do the same work.
+/// Returns whether two runs conflict, because they use the same volume on the same node (current or
+/// former). If `run` has no volumes, they conflict if their kind, service and drill slot are equal.
 pub fn overlap(run: &BackupRun, other: &BackupRun) -> bool {
     if run.volumes.is_empty() {
         return run.kind == other.kind

@@ -249,7 +249,8 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
     changes
 }
 
-/// Whether a run is open, which may have read the state already.
+/// Returns whether a backup of the swarm's state is in progress. It may have read the state
+/// already.
 fn is_state_being_saved(tables: &Tables) -> bool {
     open_runs(tables).iter().any(|run| run.kind() == Kind::Swarm)
 }

@@ -43,7 +43,7 @@ pub fn in_use(tables: &Tables) -> BTreeSet<String> {
     distinct.into_iter().map(str::to_owned).collect()
 }
 
-/// Whether one of these names means the image.
+/// Returns whether one of these image names refers to the image.
 pub fn includes(names: &BTreeSet<String>, image: &SwarmImage) -> bool {
     names.iter().any(|name| means(name, image))
 }

@@ -28,7 +28,7 @@ pub struct AnonymousData<'a> {
     pub service: &'a Service,
     /// The task that has the volume.
     pub task: &'a Task,
-    /// In the container.
+    /// The path at which the volume is mounted in the container.
     pub path: &'a str,
 }
 

@@ -9,7 +9,7 @@ use tonic::Status;
 /// The error of an operation on a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VolumeError {
-    /// No node is known to have it.
+    /// No node is known to have the volume.
     #[error("no such volume: {0} (see 'skep volume ls')")]
     NotFound(String),
     /// Another attempt would end in the same way.

@@ -170,7 +170,7 @@ pub fn is_removed(tables: &Tables, service_name: &str) -> bool {
     tables.find_one::<Service>(By::Name(service_name.to_owned())).is_none()
 }
 
-/// Whether a stack could have given this name to one of its objects.
+/// Returns whether `name` starts with the stack's name and `_`, as the names of its objects do.
 fn is_in(stack: &str, name: &str) -> bool {
     name.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_'))
 }
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_volumes_of_services_without_containers_are_unused() {
+    fn a_volume_is_unused_only_if_a_service_or_stack_made_it_and_no_container_has_it() {
         let labelled = |key: &str, value: &str| VolumeFacts {
             labels: [(key.to_owned(), value.to_owned())].into(),
             ..Default::default()

@@ -64,7 +64,8 @@ impl User {
         self.volumes.iter().any(|volume| volume.name == name) || mounts_path(&self.task, name)
     }
 
-    /// Whether a good run of it counts as a backup of this volume.
+    /// Returns whether a successful run of this task counts as a backup of the volume: its service
+    /// is marked as a backup, and mounts the volume read-only.
     pub fn backs_up(&self, name: &str) -> bool {
         ServiceSettings::of_service(&self.service).backup.get() == Some(true)
             && self.volumes.iter().any(|volume| volume.name == name && volume.is_read_only)
@@ -81,12 +82,13 @@ impl User {
         self.node.is_none_or(|node| node.as_str() == node_id)
     }
 
-    /// Whether the task is stored, and should run until it is stopped.
+    /// Returns whether the task exists in the store and is not part of a job, so that it should run
+    /// until it is stopped.
     pub fn should_run(&self) -> bool {
         self.task.meta.is_some() && self.task.job_iteration.is_none()
     }
 
-    /// Whether a node has the task now.
+    /// Returns whether a worker has the task and has not reported its end.
     pub fn is_active(&self) -> bool {
         is_on_worker(&self.task)
     }

@@ -114,7 +114,7 @@ pub async fn run(
 
 struct Sampler {
     engine: Engine,
-    /// By the ID of the task.
+    /// The previous sample of each task, by task ID.
     previous: HashMap<String, Sample>,
     /// Forgotten when the engine is away, because it may return with others.
     folders: Option<Folders>,

@@ -61,7 +61,8 @@ pub fn is_stored(node: &Node, id: &str) -> bool {
     node.manager().is_some_and(|manager| manager.view().get_text::<swarmkit::Node>(id).is_some())
 }
 
-/// Whether the store already has what the request asks for. `None` on a worker.
+/// Returns whether the store already records the pairing that the request asks for. Returns `None`
+/// on a worker, which has no store.
 pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
     let view = node.manager()?.view();
     let own = view.get::<swarmkit::Node>(&node.identity().node_id);

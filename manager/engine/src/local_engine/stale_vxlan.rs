@@ -40,7 +40,8 @@ struct Interface {
 }
 
 impl Interface {
-    /// Whether it has a name and the settings that the engine gives.
+    /// Returns whether the engine has created this VXLAN interface: its name contains its VXLAN ID,
+    /// and `proxy`, `l2miss` and `l3miss` are on.
     fn is_of_engine(&self) -> bool {
         let settings = &self.linkinfo["info_data"];
         id_in_name(&self.ifname).is_some_and(|id| settings["id"] == id)

@@ -37,7 +37,8 @@ impl EngineSwarm {
         matches!(self.local_node_state.as_str(), "" | "inactive")
     }
 
-    /// Whether the engine has had a session since its start.
+    /// Returns whether the engine's swarm state is `active`, which means that it has had a session
+    /// with a manager since its start.
     pub fn is_active(&self) -> bool {
         self.local_node_state == "active"
     }

@@ -13,7 +13,7 @@ pub fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Whether the socket is where those of system services are.
+/// Returns whether the socket is directly in `/run` or `/var/run`, like those of system services.
 pub fn is_system_socket(socket: &Path) -> bool {
     ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()))
 }

@@ -141,7 +141,8 @@ async fn busy_program() -> Option<String> {
     spawn_blocking(|| packages::busy_program(Path::new("/"))).await.ok()?
 }
 
-/// Whether another file has the path from which this process was started.
+/// Returns whether this process's executable was deleted and a new file now has its path, as after
+/// an upgrade.
 fn is_program_replaced() -> bool {
     let link = fs::read_link("/proc/self/exe").unwrap_or_default();
     let path = link.to_str().and_then(|path| path.strip_suffix(" (deleted)"));

@@ -24,7 +24,8 @@ const LOCKS: [(&str, &str); 3] = [
 const INHIBITORS: &str = "run/systemd/inhibit";
 const NAME_LENGTH_MAX: usize = 60;
 
-/// Whether installed packages take effect only after a reboot.
+/// Returns whether installed packages need a reboot: the `REBOOT_REQUIRED` file exists, or a kernel
+/// was installed after the machine booted.
 pub fn needs_reboot(root: &Path) -> bool {
     root.join(REBOOT_REQUIRED).exists()
         || booted_at().is_some_and(|time| has_kernel_since(root, time))

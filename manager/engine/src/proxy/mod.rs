@@ -58,7 +58,8 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct State {
-    /// By the ID of the container.
+    /// The task that listens for each proxy container on this node, by container ID. Removing an
+    /// entry aborts its task.
     listeners: BTreeMap<String, AbortOnDropHandle<()>>,
     last_command_at: Option<Instant>,
     /// The containers whose bridge was last checked, and when.

@@ -36,7 +36,7 @@ impl Dockerd {
         pids.map(|pid| Dockerd { pid }).find(Dockerd::is_here)
     }
 
-    /// Whether it still runs.
+    /// Returns whether the PID still belongs to a `dockerd` in this process's network namespace.
     #[expect(clippy::trivially_copy_pass_by_ref, reason = "it is a predicate of iterators")]
     pub fn is_here(&self) -> bool {
         let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();

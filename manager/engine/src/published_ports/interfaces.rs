@@ -71,7 +71,8 @@ impl Routes {
     }
 }
 
-/// Whether the engine has created and named this bridge.
+/// Returns whether the bridge has a name that the engine gives: one that starts with `docker`, or
+/// `br-` and a 12-character ID.
 pub fn is_of_engine(interface: &str) -> bool {
     interface.starts_with("docker")
         || interface.strip_prefix("br-").is_some_and(|id| id.len() == 12)

@@ -27,7 +27,7 @@ struct Rule {
 
 /// The first packet of a visitor, after NAT.
 pub struct Connection<'a> {
-    /// [`HOST_CHAIN`] or [`INGRESS_CHAIN`].
+    /// The `nat` chain that has forwarded the packet: [`HOST_CHAIN`] or [`INGRESS_CHAIN`].
     pub chain: &'a str,
     pub uplink: &'a str,
     /// The bridges through one of which the packet leaves.
@@ -67,7 +67,7 @@ impl Rules {
         Some(rules)
     }
 
-    /// Whether arriving packets get to this chain of the table `nat`.
+    /// Returns whether this chain of the `nat` table is reachable from `PREROUTING`.
     pub fn has_nat_chain(&self, chain: &str) -> bool {
         reachable(&self.nat, "PREROUTING", |_| true).iter().any(|rule| rule.target == chain)
     }

@@ -25,7 +25,7 @@ pub struct Mount {
     pub is_writable: bool,
 }
 
-/// Whether an engine has chosen the name of a volume.
+/// Returns whether the volume name looks like one that an engine generates: 64 hex digits.
 pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

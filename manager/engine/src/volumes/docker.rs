@@ -54,7 +54,8 @@ impl Volume {
         Err(Status::failed_precondition(format!("volume {} {why}", self.name)))
     }
 
-    /// Whether the data is on this machine.
+    /// Returns whether the data is on this machine: the driver is `local`, and the `type` option
+    /// names no shared file system.
     pub fn is_local(&self) -> bool {
         let kind = self.options.as_ref().and_then(|options| options.get("type"));
         self.driver == "local"

@@ -40,7 +40,7 @@ pub struct Volumes {
     temporary_folder: PathBuf,
     transfers: Mutex<Transfers>,
     kept: KeptVolumes,
-    /// This module sets its field `volumes`.
+    /// The node's report to the managers. This module sets its field `volumes`.
     report: watch::Sender<NodeReport>,
 }
 

@@ -184,7 +184,7 @@ fn rotation(facts: &Facts<'_>, cluster: &Cluster) -> Option<Finding> {
     )
 }
 
-/// Whether the keys on disk are encrypted as the swarm's settings say.
+/// Reports managers whose keys on disk are not encrypted as the swarm's autolock setting says.
 pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::Autolock;
     let Some(cluster) = facts.cluster() else { return Vec::new() };

@@ -26,7 +26,7 @@ fn risk(activity: Activity) -> Risk {
     }
 }
 
-/// One finding for each activity of each manager.
+/// Reports the repeated failures of managers, with one finding for each manager and activity.
 pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for (manager, report) in facts.reports() {

@@ -71,7 +71,7 @@ const LISTED_MAX: usize = 50;
 
 /// The input of the checks.
 pub struct Facts<'a> {
-    /// By the clock of the manager that is asked.
+    /// The current time, by the clock of the manager that is asked.
     pub now: SystemTime,
     /// All managers, with their reports. A daemon without a manager has its own only.
     pub managers: &'a [DiagnosisManager],
@@ -175,7 +175,7 @@ impl<'a> Facts<'a> {
         self.managers.iter().filter_map(|manager| Some((manager, manager.report.as_ref()?)))
     }
 
-    /// Whether there is a raft group to look at.
+    /// Returns whether any manager's report includes a raft status.
     fn has_group(&self) -> bool {
         self.reports().any(|(_, report)| report.raft.is_some())
     }

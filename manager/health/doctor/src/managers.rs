@@ -34,7 +34,8 @@ fn lost_to_leader<'a>(facts: &Facts<'a>, manager: &DiagnosisManager) -> Option<&
         .find(|peer| peer.node_id == manager.node_id && !peer.reachable)
 }
 
-/// Whether a manager can be part of a quorum.
+/// Returns whether a manager can be part of a quorum: it answers, its disk does not hang, and the
+/// leader has not lost contact with it.
 fn works(facts: &Facts<'_>, manager: &DiagnosisManager) -> bool {
     let hangs = manager
         .report

@@ -11,7 +11,7 @@ use skep_proto::swarmkit::{Node, Service, Task};
 
 use super::{Facts, LISTED_MAX, objects};
 
-/// Each paused task, with its node.
+/// Returns each task that a node reports as paused, with that node.
 pub fn all<'f>(facts: &Facts<'f>) -> Vec<(&'f Task, &'f Node)> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let mut paused = Vec::new();

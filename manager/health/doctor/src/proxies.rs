@@ -68,7 +68,8 @@ fn own_proxy(tables: &Tables) -> Option<&Service> {
     tables.find_one::<Service>(By::Name(SERVICE.into())).map(|service| &**service)
 }
 
-/// One finding for the nodes with the same address and cause.
+/// Reports proxies to which all visitors appear to come from one address. Nodes with the same
+/// address and cause share a finding.
 pub fn shared_addresses(facts: &Facts<'_>) -> Vec<Finding> {
     let (Some(tables), Some(samples)) = (facts.tables, facts.samples) else { return Vec::new() };
     let mut groups = BTreeMap::<_, (&SharedAddress, Vec<&Node>)>::new();

@@ -6,7 +6,8 @@ use skep_proto::skep::NotificationReceiver as Receiver;
 
 use super::Facts;
 
-/// One finding for each receiver. Its other recipients get the messages, and this one too.
+/// Reports each receiver with a recipient that the mail server refuses. Its other recipients still
+/// get the messages, including this finding.
 pub fn refused(facts: &Facts<'_>) -> Vec<Finding> {
     let all = facts.tables.iter().flat_map(|tables| skep_records::list_readable(tables, &[]));
     let finding = |receiver: Receiver| {

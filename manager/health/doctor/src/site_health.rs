@@ -96,7 +96,8 @@ fn claims(service: &Service) -> Vec<Claim> {
     claims
 }
 
-/// Since when the service has had its present host names, and the oldest of its running tasks.
+/// Returns the time since which the service has had both its current host names and the oldest of
+/// its running tasks.
 fn served_since(tables: &Tables, service: &Service) -> Option<SystemTime> {
     let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
     let started = tasks.filter(|task| is_running(task)).map(|task| status_time(task)).min()?;

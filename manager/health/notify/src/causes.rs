@@ -36,7 +36,9 @@ impl<'h> Causes<'h> {
         Causes { history, open, machines }
     }
 
-    /// Whether the item only adds detail to what the receiver knows.
+    /// Returns whether a known cause explains the item, so that it would only add detail for the
+    /// receiver. The cause is an open problem of the item's machine, an outage of its service, or a
+    /// machine failure with which a shortage began.
     pub fn explain(&self, item: &Item) -> bool {
         let (keys, topic) = (keys(item), topic(item));
         // A lost address is the cause of its machine's problem, and has the remedy.
@@ -86,7 +88,8 @@ fn is_about_paths(item: &Item) -> bool {
     )
 }
 
-/// Whether the consequences of these new findings are still unknown.
+/// Returns whether the consequences of these new problems are still unknown: another finding has
+/// only just appeared, tasks that they concern are expected to start, or a manager is unreachable.
 pub fn are_unfolding<'i>(began: impl Iterator<Item = &'i Item>, history: &History) -> bool {
     let starting = Vec::from_iter(history.check.expected.iter().flat_map(|item| &item.object_ids));
     // A finding that only one check has seen is not in any message yet.

@@ -18,7 +18,8 @@ use crate::{
 /// An end waits for at most this long for findings that have disappeared after it.
 const GROUPING_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether an end has waited for long enough to cause a message.
+/// Returns whether a finding that the receiver knows has been absent long enough to report its end.
+/// While another finding is also ending, the message waits up to `GROUPING_TIMEOUT` longer.
 pub fn is_due(receiver: &Receiver, history: &History) -> bool {
     let (mut overdue, mut is_another_ending) = (None, false);
     for item in findings(receiver) {

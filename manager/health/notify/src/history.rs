@@ -180,7 +180,8 @@ impl History {
         self.last_seen.get(key).is_some_and(|seen| seen.has_returned)
     }
 
-    /// Whether the outage was long enough to be reported, at most this long ago.
+    /// Returns whether the outage with this key was confirmed, as long enough to be reported, less
+    /// than `within` ago.
     pub fn had_outage(&self, key: &Key, within: Duration) -> bool {
         let at = self.last_seen.get(key).and_then(|seen| seen.confirmed_at);
         at.is_some_and(|at| self.now - at < within)
@@ -230,7 +231,7 @@ impl History {
         if follows_outage { REQUESTS_END_DELAY } else { END_DELAY }
     }
 
-    /// Whether a finding has just appeared or disappeared.
+    /// Returns whether any finding has appeared or disappeared within the last `END_DELAY`.
     pub fn is_changing(&self) -> bool {
         let is_recent = |at: Instant| self.now - at <= END_DELAY;
         self.present_since.values().any(|since| is_recent(*since))

@@ -85,7 +85,8 @@ impl Key {
     }
 }
 
-/// One key for each object of the item.
+/// Returns a key for each object of the item. An item without objects gets one key with an empty
+/// ID.
 pub fn keys(item: &Item) -> Vec<Key> {
     let key = |id: &str| Key { topic: topic(item), object_id: id.into(), aspect: Aspect::Exists };
     if item.object_ids.is_empty() {

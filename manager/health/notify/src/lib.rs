@@ -53,7 +53,7 @@ pub struct Notifier {
     group: Arc<dyn RaftGroup>,
     clock: SteadyClock,
     transport: Arc<dyn http::Transport>,
-    /// By the name of the receiver.
+    /// The outcome of the deliveries to each receiver, by receiver name.
     outcomes: Arc<Mutex<BTreeMap<String, delivery::Outcome>>>,
     leader_gap: Arc<Mutex<Option<LeaderGap>>>,
 }

@@ -32,7 +32,7 @@ struct Outage {
     began_at: Instant,
     /// The last check in which the service was down.
     seen_at: Instant,
-    /// Without the moments in which a task ran.
+    /// How long the service was down in total, not counting the moments in which a task ran.
     downtime: Duration,
     has_failed: bool,
 }

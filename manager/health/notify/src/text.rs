@@ -29,7 +29,7 @@ const REMAINS_BYTES_MAX: usize = 200;
 const EVIDENCE_BYTES_MAX: usize = 500;
 const EVIDENCE_LINE_BYTES_MAX: usize = 240;
 const LOG_LINE_BYTES_MAX: usize = 200;
-/// Longer lists have only one line for each object.
+/// The most entries that a list shows in detail. Longer lists have only one line for each object.
 const DETAILED_MAX: usize = 3;
 /// An older message says when it was true.
 const LATE_SECONDS: i64 = 30;
@@ -165,7 +165,8 @@ fn evidence_lines(message: &Notification) -> Vec<String> {
     lines
 }
 
-/// One line for each object. A machine that is back has one line for all.
+/// Returns a line for each object whose findings have ended. If a machine is back, one line stands
+/// for all.
 fn ended_lines(message: &Notification) -> Vec<String> {
     let machine = message.ended.iter().find(|item| is_machine(item) && item.is_down);
     let Some(machine) = machine else {
@@ -247,7 +248,7 @@ fn past_summary(first: &Item, message: &Notification) -> String {
     }
 }
 
-/// From when until when something lasted, for times in Unix seconds that are approximate.
+/// Describes the period between two approximate times, which are given in Unix seconds.
 pub fn period(began_at: i64, ended_at: i64) -> String {
     let [began, ended] = [began_at, ended_at].map(|seconds| {
         let text = Timestamp { seconds, nanos: 0 }.to_string();
@@ -327,7 +328,8 @@ pub fn cut(text: &str, bytes_max: usize) -> String {
     }
 }
 
-/// One line in which no chat program finds a link, a mention or the end of a code block.
+/// Turns the text into one line in which no chat program finds a link, a mention or the end of a
+/// code block.
 fn inert(text: &str) -> String {
     let replaced = text.chars().map(|c| match c {
         '`' => '\'',

@@ -78,7 +78,7 @@ struct Signer {
     store: Store,
     security: SecurityConfig,
     clock: Clock,
-    /// Requests to answer.
+    /// The certificate requests that still need an answer, by node.
     pending: BTreeMap<NodeId, Task>,
     /// `None` while the cluster's root CA is unusable.
     signers: Option<Arc<Signers>>,

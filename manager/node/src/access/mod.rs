@@ -156,7 +156,8 @@ impl Access {
         decide(&self.store.view())
     }
 
-    /// Whether the source has failed to authenticate too often.
+    /// Returns whether calls from this IP address are throttled, because it has failed to
+    /// authenticate too often.
     pub fn is_throttled(&self, source: Option<IpAddr>) -> bool {
         self.failures.is_throttled(source, Instant::now().into_std())
     }

@@ -22,7 +22,7 @@ use super::{
 
 /// Maximum queued entries: about a second at the highest write rate.
 const QUEUE_MAX: usize = 16_384;
-/// How long a call waits for the disk.
+/// How long a call waits for its audit record to be flushed to disk.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The audit log of a manager. It has no thread and no file before its first record.

@@ -34,7 +34,7 @@ const ROUND_DELAY: Duration = Duration::from_secs(3);
 pub struct FormerMember {
     /// The raft ID.
     pub raft_id: u64,
-    /// `host:port`.
+    /// The member's address, as `host:port`.
     pub addr: String,
 }
 

@@ -54,7 +54,7 @@ pub struct RestoreRequest {
     pub advertise: Option<Address>,
     /// Overrides the configured availability.
     pub availability: Option<node_spec::Availability>,
-    /// The backup.
+    /// The backup to restore, and the options for it.
     pub plan: RestorePlan,
 }
 

@@ -76,15 +76,15 @@ pub struct LeaderContext {
 /// Services that answer on every manager and work only on the leader.
 #[derive(Clone)]
 pub struct LeaderServices {
-    /// Sessions of nodes.
+    /// The dispatcher, which holds the sessions of nodes.
     pub dispatcher: DispatcherService,
-    /// Logs of tasks.
+    /// The broker that passes the logs of tasks to clients.
     pub logs: LogBroker,
-    /// Certificates.
+    /// The certificate authority, which issues node certificates.
     pub authority: authority::Authority,
     /// What the allocator knows: full networks, and nodes that wait for addresses.
     pub allocator: AllocatorStatus,
-    /// Deployments of stacks.
+    /// The deployer, which runs the deployments of stacks.
     pub deployer: Deployer,
     /// The usage of tasks, for the autoscaler. Every manager has it.
     pub reports: Reports,

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_failure_is_recorded_once() {
+    async fn a_failure_that_is_also_logged_is_not_counted_twice() {
         failures::record_in_thread();
         let _logger =
             tracing::subscriber::set_default(tracing_subscriber::registry().with(FailureLayer));

@@ -14,7 +14,7 @@ pub enum NodeError {
         "Swarm is encrypted and needs to be unlocked before it can be used. Use \"skep swarm unlock\" to unlock it."
     )]
     Locked,
-    /// Only managers can do this.
+    /// The request needs a manager, and this node is a worker.
     #[error(
         "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. \
          Please run this command on a manager node or promote the current node to a manager."
@@ -48,7 +48,7 @@ pub enum NodeError {
          --advertise-addr of the command, or in --advertise of skepd"
     )]
     Advertise {
-        /// The reason.
+        /// Why no address could be chosen.
         reason: String,
     },
     /// No manager admitted this node.
@@ -71,11 +71,11 @@ pub enum NodeError {
     /// A manager of this cluster did not come up in time.
     #[error("{what} did not happen within {seconds} s; {hint}")]
     TimedOut {
-        /// The operation.
+        /// The operation that has timed out.
         what: &'static str,
         /// The time that has passed.
         seconds: u64,
-        /// What to check.
+        /// Advice on what the operator should check.
         hint: &'static str,
     },
     /// The node stopped while it was starting.

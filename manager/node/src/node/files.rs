@@ -225,7 +225,8 @@ impl NodeFiles {
         self.create_marker(&self.state.join(AUTO_ENGINE))
     }
 
-    /// Whether an engine that `--engine auto` found may join with the node.
+    /// Returns whether the state folder has the `AUTO_ENGINE` marker, which lets an engine that
+    /// `--engine auto` found join the swarm with this node.
     pub fn allows_auto_engine(&self) -> bool {
         self.state.join(AUTO_ENGINE).exists()
     }

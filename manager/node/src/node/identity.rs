@@ -73,8 +73,9 @@ impl Blacklist for StoreBlacklist {
             .is_some_and(|cluster| cluster.blacklisted_certificates.contains_key(node_id))
     }
 
-    /// Both the current and the desired role must be worker. During a promotion or demotion the
-    /// node counts as a manager, because the first manager's role is set shortly after it leads.
+    /// Returns whether both the current and the desired role of the node are worker. During a
+    /// promotion or demotion the node counts as a manager, because the first manager's role is set
+    /// shortly after it leads.
     fn is_demoted(&self, node_id: &str) -> bool {
         self.store.view().get_text::<Node>(node_id).is_some_and(|node| {
             node.role() == NodeRole::Worker

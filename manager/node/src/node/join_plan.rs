@@ -16,7 +16,9 @@ pub struct JoinPlan {
 }
 
 impl JoinPlan {
-    /// Checks the number of addresses, and parses the token.
+    /// Parses the token and builds the plan. Fails if there are no addresses or more than
+    /// `REMOTES_MAX`, if the token is malformed, or if it belongs to a FIPS swarm, which `skepd`
+    /// cannot join.
     pub fn new(remotes: Vec<String>, token: &str) -> Result<JoinPlan, InvalidValue> {
         if remotes.is_empty() || remotes.len() > REMOTES_MAX {
             return Err(InvalidValue::new(format!(

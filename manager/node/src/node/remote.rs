@@ -118,7 +118,7 @@ impl Remote {
         Ok(Remote { listener, previous: None, addr, is_fallback: false })
     }
 
-    /// Also listens on the port that other nodes still know.
+    /// Binds a second listener on the previous port, which other nodes may still use.
     pub async fn bind_previous(&mut self, port: u16, security: &SecurityConfig) -> io::Result<()> {
         let addr = SocketAddr::new(self.addr.ip(), port);
         self.previous = Some(Remote::bind(addr, security).await?.listener);

@@ -68,7 +68,8 @@ fn service_of(request: &Request<Body>) -> Option<&str> {
     request.uri().path().trim_start_matches('/').split('/').next()
 }
 
-/// Whether the daemon answers this request in every state.
+/// Returns whether the request is for the daemon, restore or diagnosis service, which answer in
+/// every state of the daemon.
 pub(super) fn is_always_answered(request: &Request<Body>) -> bool {
     let services = [
         DaemonServer::<DaemonService>::NAME,

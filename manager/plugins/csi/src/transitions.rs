@@ -62,7 +62,8 @@ fn record_slot(tx: &mut Tx, volume: Arc<Volume>) -> Result<Arc<Volume>, StoreErr
     kept.map_or(Ok(volume), |kept| tx.update(kept))
 }
 
-/// Whether a node can release the volume.
+/// Returns whether the volume is published on a node where no task uses it, so that the node can
+/// release it.
 pub fn has_unused_node(tables: &Tables, volume: &Volume) -> bool {
     volume.publish_status.iter().any(|status| released_state(tables, volume, status).is_some())
 }

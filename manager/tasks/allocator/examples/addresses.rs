@@ -42,7 +42,7 @@ fn each(mut round: impl FnMut()) -> f64 {
     times[ROUNDS / 2].as_secs_f64() * 1e9 / STEPS as f64
 }
 
-/// One network with so many addresses in use.
+/// Returns an IPAM with one network in which `count` addresses are in use.
 fn filled(count: usize) -> Ipam {
     let mut ipam = Ipam::new(DefaultPools::default());
     let subnet = SubnetRequest { subnet: "10.1.0.0/16".parse().ok(), ..Default::default() };

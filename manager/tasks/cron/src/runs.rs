@@ -38,9 +38,9 @@ const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 /// The time of a job's next check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Not until the job changes.
+    /// The job needs no check until it changes.
     Never,
-    /// At this due time.
+    /// Check the job at this due time, in Unix seconds.
     At(i64),
     /// Soon, because it is running.
     Running,

@@ -69,9 +69,10 @@ pub async fn run(store: Store, clock: Clock) {
 /// The time of each job's next check.
 #[derive(Default)]
 struct Timer {
-    /// Now.
+    /// The jobs to check at once, because they have changed, are due, or their poll has come.
     changed: BTreeSet<ServiceId>,
-    /// At the next poll.
+    /// The jobs to check again at the next poll: those that are running, and those whose last check
+    /// failed.
     polled: BTreeSet<ServiceId>,
     due: BTreeMap<ServiceId, i64>,
     /// The entries of `due`, ordered by time.

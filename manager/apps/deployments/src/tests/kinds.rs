@@ -79,7 +79,7 @@ async fn data_on_two_nodes_is_refused_and_foreign_data_is_not_located() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_runs_apart_from_the_pins_is_told_to_restart() {
+async fn a_deployment_is_refused_until_a_data_group_service_restarts_on_its_volumes_node() {
     let world = World::new().await;
     let reader = || {
         member("shop_b", "shop_v1").with(|spec| {

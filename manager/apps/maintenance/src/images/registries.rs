@@ -11,7 +11,7 @@ use skep_registry::{Credentials, ImageDetails, Registry, RegistryError};
 /// An image, and the rights with which it is looked up.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Query {
-    /// A valid reference.
+    /// The image to look up. It must be a valid image reference.
     pub image: String,
     /// The service's login; empty if it has none.
     pub registry_auth: String,

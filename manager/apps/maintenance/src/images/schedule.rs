@@ -51,7 +51,7 @@ struct Attempt {
 struct Schedule<'m> {
     maintenance: &'m Maintenance,
     check_at: Instant,
-    /// By the ID of the service.
+    /// The latest attempt for each service, by service ID.
     attempts: BTreeMap<String, Attempt>,
 }
 

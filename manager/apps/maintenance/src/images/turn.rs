@@ -104,7 +104,7 @@ pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) 
     watched
 }
 
-/// Whether all sites depend on the update.
+/// Returns whether the update changes a proxy service, on which all sites depend.
 pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
     let mut services =
         update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));

@@ -55,7 +55,8 @@ pub struct Evidence<'e> {
 }
 
 impl Evidence<'_> {
-    /// Whether all tasks have the new image.
+    /// Judges the deployment phase. In a stack, the verdict follows the state of the deployment.
+    /// Without a stack, the phase passes when all tasks have the new image.
     pub fn of_deployment(&self) -> Result<Verdict, ReadError> {
         let ImageUpdate { stack, deployment: number, image, .. } = self.update;
         if stack.is_empty() {
@@ -79,7 +80,7 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whether the new tasks keep running, and the sites answer.
+    /// Judges the watch phase, in which the new tasks must keep running and the sites must answer.
     pub fn of_watch(&self) -> Verdict {
         // After a power cut, tasks crash until those that they need are back. So the watch begins
         // anew, and judges only by the health at its end.
@@ -173,7 +174,7 @@ impl Evidence<'_> {
         self.update.services.iter().any(|service| service.id == service_id)
     }
 
-    /// Whether the old image runs again.
+    /// Judges the rollback phase, which passes when the old image runs again.
     pub fn of_rollback(&self) -> Verdict {
         // If the new image has migrated a database, no wait helps the old one.
         if !self.update.has_not_run
@@ -193,7 +194,9 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whether the services have their tasks, and none with an unwanted image.
+    /// Judges a rollout. It passes when all services have their tasks and no live task has an
+    /// unwanted image. Until then it is pending, and it fails after a timeout that grows with the
+    /// number of tasks.
     fn rollout(&self, is_unwanted: impl Fn(&str) -> bool) -> Verdict {
         for service in self.services() {
             let Some(health) = self.health.iter().find(|health| health.service_id == service.id)

@@ -67,7 +67,7 @@ pub enum Obstacle {
     Problem(String),
 }
 
-/// Whether a manager that restarts needs the unlock key.
+/// Returns whether the cluster has an unlock key (autolock), which a manager needs after a restart.
 pub fn is_locked(tables: &Tables) -> bool {
     cluster::get(tables).is_some_and(|cluster| cluster::unlock_key(cluster).is_some())
 }

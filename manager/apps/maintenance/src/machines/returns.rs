@@ -87,7 +87,11 @@ pub(super) fn delete_ended(tx: &mut Tx, stop: &MachineStop) -> Result<(), Contro
     Ok(())
 }
 
-/// Whether a stopped machine may take tasks again.
+/// Returns whether a stopped machine may take tasks again. Its node must be ready and its engine
+/// healthy, and it must have restarted or be past its `return_by` time.
+///
+/// If its `skepd` does not report, a machine that was emptied counts as back once its node has been
+/// ready for `ENGINE_ALONE_DELAY`.
 fn is_back(
     stop: &MachineStop,
     node: &Node,

@@ -30,7 +30,7 @@ use super::{
 
 pub(super) use remove::{purge_blacklist, remove};
 
-/// One node.
+/// Returns the node with the requested ID, with its raft status if it is a manager.
 pub(super) async fn get(
     control: &ControlService,
     request: GetNodeRequest,

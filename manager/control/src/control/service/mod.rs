@@ -42,7 +42,8 @@ pub(super) use statuses::statuses;
 pub(super) use update::update;
 pub use update::{NextService, next_service, replace, revert};
 
-/// One service; on request with the defaults that apply where its spec says nothing.
+/// Returns the service with the requested ID. With `insert_defaults`, unset parts of its spec are
+/// filled with their defaults.
 pub(super) async fn get(
     control: &ControlService,
     request: GetServiceRequest,

@@ -19,7 +19,7 @@ use super::super::{ControlService, errors::ControlError};
 /// The most services in one request: a cluster of the largest size that we build for.
 const SERVICES_MAX: usize = 100_000;
 
-/// One status for each id of the request; all zeros for a service that is not there.
+/// Returns a status for each service ID in the request. An unknown service gets all zeros.
 pub(in super::super) async fn statuses(
     control: &ControlService,
     request: ListServiceStatusesRequest,

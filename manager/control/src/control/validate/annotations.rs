@@ -89,7 +89,7 @@ fn alphanumeric_with(name: &str, others: &[u8]) -> bool {
 /// Validates the annotations and the description of an extension. It may have any name, which
 /// becomes the kind of its resources.
 pub fn extension(annotations: &Option<Annotations>, description: &str) -> Checked {
-    /// The longest description.
+    /// The maximum size of an extension's description.
     const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
     named(annotations, "extension")?;
     ensure(description.len() <= DESCRIPTION_BYTES_MAX, || {

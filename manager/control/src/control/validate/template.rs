@@ -87,7 +87,7 @@ fn describe(kind: ErrorKind) -> String {
 /// Where a template is used.
 #[derive(PartialEq)]
 enum Usage {
-    /// In a container's spec.
+    /// The template is a value in a container's spec.
     Spec,
     /// The template is the data of a secret or config.
     Payload,

@@ -175,7 +175,7 @@ fn dumped_paths(user: &User, mounts: &[Mount]) -> Vec<String> {
     mounts.iter().filter(is_dumped).map(|mount| mount.target.clone()).collect()
 }
 
-/// Whether another service is on one of its networks.
+/// Returns whether another service shares a network with this service.
 fn has_neighbours(tables: &Tables, service: &Service) -> bool {
     fn networks(service: &Service) -> impl Iterator<Item = &String> {
         service.task_spec().into_iter().flat_map(|task| &task.networks).map(|it| &it.target)

@@ -46,7 +46,7 @@ pub struct ScheduleState {
     pub every: Duration,
     /// When the newest backup in the folder was made.
     pub newest: Option<SystemTime>,
-    /// The size.
+    /// The size of the newest backup.
     pub newest_bytes: u64,
     /// Backups that failed since the start of the daemon.
     pub failures: u64,
@@ -65,7 +65,7 @@ impl ScheduleStatus {
 
 /// The manager that this daemon runs.
 pub struct LocalManager {
-    /// Takes its state.
+    /// The source from which backups read the manager's state.
     pub source: BackupSource,
     /// The ID of its swarm.
     pub cluster_id: String,
@@ -279,7 +279,7 @@ struct BackupFile {
     bytes: u64,
 }
 
-/// Whether the next backup is due.
+/// Returns whether the next backup is due, because `every` has passed since the newest one.
 fn is_due(newest: SystemTime, now: SystemTime, every: Duration) -> bool {
     let distance = now.duration_since(newest).unwrap_or_default();
     // Names have no fractions of a second.

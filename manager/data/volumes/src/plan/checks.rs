@@ -172,7 +172,11 @@ fn can_follow(user: &User, operation: &VolumeOperation) -> Result<()> {
     }
 }
 
-/// Whether a user needs the data that this volume has on a node.
+/// Returns whether a user of the volume `name` needs its copy on this node. It does if the volume
+/// is pinned there.
+///
+/// If the volume has no pin at all, the user's service must need local data and be neither a job
+/// nor global, and either its task is on a worker or the node holds a copy.
 pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
     pins::is_pinned_on(tables, name, node_id)
         || !is_job(&user.service)

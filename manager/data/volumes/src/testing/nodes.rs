@@ -11,7 +11,7 @@ use crate::{Data, Nodes};
 
 #[derive(Default)]
 pub struct FakeNodes {
-    /// This command fails with this status, or never ends.
+    /// An injected fault: commands with this action fail with the status, or hang if there is none.
     pub fault: Mutex<Option<(Action, Option<Status>)>>,
     pub repository: Arc<FakeRepository>,
     /// The last drill, and what each one fails with.

@@ -49,7 +49,7 @@ pub struct Target {
 /// The proxy's ports for HTTPS.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Ports {
-    /// Within the container.
+    /// The port on which the proxy listens inside its container.
     pub inner: u16,
     /// Older leaders do not send it.
     pub published: Option<u16>,
@@ -78,7 +78,7 @@ struct State {
 }
 
 impl SiteChecks {
-    /// Whether the node has the checks with this digest.
+    /// Returns whether the node's current list of site checks has this digest.
     pub fn has(&self, digest: &[u8]) -> bool {
         self.state.lock().digest == digest
     }
@@ -94,7 +94,7 @@ impl SiteChecks {
         self.changed.notify_one();
     }
 
-    /// Whether the requests go to these ports of this container.
+    /// Returns whether the site checks are sent to these ports of this container.
     pub fn has_target(&self, container_id: &str, ports: Ports) -> bool {
         let state = self.state.lock();
         let target = state.target.as_ref();

@@ -92,7 +92,8 @@ impl Machine {
         self.forwarding.off_at(&self.uplink).or_else(|| at_bridges?.into_iter().next())
     }
 
-    /// Whether the chain has ports, and visitors of them are dropped.
+    /// Returns whether this chain forwards published ports to a bridge, and the firewall rules drop
+    /// incoming connections to them.
     fn is_dropped(&self, chain: &str) -> bool {
         let bridges = self.bridges_of(chain);
         let connection = Connection { chain, uplink: &self.uplink, bridges: &bridges };

@@ -49,7 +49,8 @@ pub struct Exit {
 }
 
 impl Exit {
-    /// Whether the shell or the program could not be started.
+    /// Returns whether the exit code is 126 or 127, which means that the shell or the program could
+    /// not be started.
     pub fn has_not_run(&self) -> bool {
         matches!(self.code, 126 | 127)
     }

@@ -79,7 +79,7 @@ impl Drop for Lease {
 struct State {
     /// The names of the held volumes.
     leased: HashSet<String>,
-    /// By the ID of the data.
+    /// The measured size of each piece of kept data, by its ID.
     sizes: HashMap<String, Size>,
     /// When each volume was first seen as expired, by its name.
     expired_since: HashMap<String, Instant>,

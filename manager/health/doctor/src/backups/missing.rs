@@ -17,8 +17,9 @@ use skep_store::Tables;
 
 use crate::objects;
 
-/// One finding for the data whose backups have ended, one for the data beside a dump, and one for
-/// the data that never had any. Anonymous volumes have findings of their own.
+/// Reports local data without a backup: one finding for data whose backups have ended, one for data
+/// beside a dump, and one for data that never had a backup. Anonymous volumes have findings of
+/// their own.
 pub fn without_backup(tables: &Tables, samples: &Samples, listed: &[LocalVolume]) -> Vec<Finding> {
     let mut all = local_data::all(tables, samples, listed);
     all.retain(|data| data.kind() != Kind::Anonymous);

@@ -182,7 +182,8 @@ impl Results<'_> {
         Some(finding.actions([show_backups(), start]))
     }
 
-    /// One finding for each cause, because a repository that is down fails all backups.
+    /// Reports failed volume backups, with one finding for each cause, because a repository that is
+    /// down fails all backups.
     fn failed_volumes(&self) -> Vec<Finding> {
         let mut by_cause: BTreeMap<&str, Vec<&BackupStatus>> = BTreeMap::new();
         for status in self.with_verdict(Verdict::Failed) {

@@ -154,7 +154,8 @@ fn parts(tables: &Tables, finding: &Finding, object_ids: &[String]) -> Vec<Part>
     parts.into_iter().take(PARTS_MAX).map(part).collect()
 }
 
-/// Whether the objects of the finding do not work at all.
+/// Returns whether the finding is a total outage: nodes are down or held, its services have no
+/// running task, or a site is completely down.
 fn is_down(tables: &Tables, finding: &Finding) -> bool {
     let has_no_task = |id: &String| service_status(tables, id).running_tasks == 0;
     finding.is_problem()

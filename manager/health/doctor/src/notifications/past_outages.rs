@@ -117,12 +117,13 @@ fn common_gap(facts: &Facts<'_>) -> Option<LeaderGap> {
     (2 * gaps.len() > facts.managers.len() && gap.began_at <= gap.ended_at).then_some(gap)
 }
 
-/// Whether the task is from before the gap.
+/// Returns whether the task was created more than `ELECTION_SECONDS` before the time without a
+/// leader ended.
 fn is_earlier(task: &Task, gap: LeaderGap) -> bool {
     created_at(task).0 < gap.ended_at - ELECTION_SECONDS
 }
 
-/// Whether the task ran through the gap.
+/// Returns whether the task kept running throughout the time without a leader.
 fn has_survived(tables: &Tables, service: &Service, task: &Task, gap: LeaderGap) -> bool {
     let changed_at = skep_https::seconds(status_time(task));
     if is_running(task) {

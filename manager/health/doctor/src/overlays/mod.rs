@@ -178,7 +178,8 @@ impl<'a> Failure<'a> {
         self.nodes.map(|node| node.id.as_str())
     }
 
-    /// Whether this network sends the same packets between the same nodes.
+    /// Returns whether the failure also affects `overlay`, because that network has the same packet
+    /// format and includes the same nodes.
     fn applies_to(&self, overlay: &Overlay<'_>) -> bool {
         overlay.packet_format() == self.overlay.packet_format()
             && self.ids().iter().all(|id| overlay.member(id).is_some())

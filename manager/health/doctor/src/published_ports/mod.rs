@@ -36,7 +36,8 @@ struct Group<'a> {
     services: BTreeMap<&'a str, &'a Service>,
 }
 
-/// One finding for each cause, however many nodes, services and names it affects.
+/// Reports problems with published ports. There is one finding for each cause, however many nodes,
+/// services and names it affects.
 pub fn published_ports(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let mut groups = BTreeMap::new();

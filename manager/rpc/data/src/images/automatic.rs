@@ -31,7 +31,7 @@ const NODES_MAX: usize = 64;
 /// The state that all workers share.
 struct Context {
     cleaner: Cleaner,
-    /// By the ID of the node.
+    /// The nodes whose disks are full, by node ID.
     full_nodes: watch::Sender<BTreeMap<String, FullNode>>,
     /// The semaphore is fair, so nodes whose disks stay full do not starve the others.
     permits: Semaphore,
@@ -55,7 +55,7 @@ struct Success {
     ended_at: Instant,
 }
 
-/// Never returns; safe to drop.
+/// Runs the automatic cleanup of images on the nodes. Never returns; safe to drop.
 pub async fn run(cleaner: Cleaner) {
     let permits = Semaphore::new(NODES_MAX);
     let context = Arc::new(Context { cleaner, full_nodes: Default::default(), permits });

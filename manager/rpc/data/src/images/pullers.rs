@@ -15,7 +15,8 @@ use tokio::time::sleep;
 /// The time between two looks at the reports.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Never returns; safe to drop. It does nothing in a swarm without images.
+/// Keeps `IMAGES_LABEL` on the nodes that serve the swarm's images. Does nothing in a swarm without
+/// images. Never returns; safe to drop.
 pub async fn label_pullers(store: Store, reports: Reports) {
     loop {
         let images = skep_records::select::<SwarmImage>(&[] as &[&str]);
@@ -48,7 +49,8 @@ pub async fn label_pullers(store: Store, reports: Reports) {
     }
 }
 
-/// Whether the node serves the images, if its label says otherwise.
+/// Returns whether the node serves the images, or `None` if that is unknown or its label already
+/// agrees.
 fn change(node: &Node, samples: &Samples) -> Option<bool> {
     pairing::label(node, DAEMON_LABEL)?;
     let serves = samples.of_node(node)?.serves_images;

@@ -7,7 +7,7 @@ use skep_docker_json::image::ImageReference;
 use skep_proto::skep::NodeImage;
 use skep_store::Tables;
 
-/// Docker's short ID.
+/// The number of hex digits in Docker's short image ID.
 const ID_DIGITS: usize = 12;
 
 #[derive(Default)]

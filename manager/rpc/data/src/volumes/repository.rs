@@ -22,7 +22,7 @@ type Reply<T> = Result<Response<T>, Status>;
 
 /// The service.
 pub struct RepositoryService {
-    /// Does the work.
+    /// The backup logic to which the service passes its calls.
     pub backups: Backups,
     /// Confirms that this manager leads.
     pub group: Arc<dyn RaftGroup>,

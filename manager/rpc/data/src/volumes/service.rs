@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{node_data, rights};
 
-/// Concurrent queries.
+/// The most queries that run at the same time.
 const QUERIES_MAX: usize = 2;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -80,7 +80,7 @@ impl VolumesService {
     }
 }
 
-/// Whether a name is reserved for the stack.
+/// Returns a predicate that tests whether a volume name is reserved for the stack.
 fn owned_by(stack: &str) -> impl Fn(&Tables, &str) -> bool + Sync + use<> {
     let stack = stack.to_owned();
     // The first test spares reading the policy for the volumes of all other stacks.

@@ -15,7 +15,7 @@ use skep_rpc_data::images::Nodes;
 
 /// Removing a large image from a slow disk takes minutes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// Enough for 50,000 images.
+/// The maximum size of a node's answer. It is enough for a list of 50,000 images.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 #[async_trait::async_trait]

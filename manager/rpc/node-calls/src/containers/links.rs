@@ -58,9 +58,9 @@ struct Inner {
     reports: Reports,
     stop: CancellationToken,
     last_id: AtomicU64,
-    /// By the ID of the node.
+    /// The open link of each node, by node ID.
     links: Mutex<HashMap<Arc<str>, Link>>,
-    /// By the ID of the call.
+    /// The calls that wait for their node, by call ID.
     waiting: Mutex<HashMap<u64, Waiting>>,
     /// The ID of each node whose link ends or is replaced.
     ended: broadcast::Sender<Arc<str>>,

@@ -18,11 +18,11 @@ pub const SELECTOR_IDS_MAX: usize = 1_000;
 /// A selector with ids that can be ids.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// All tasks of these.
+    /// The services whose tasks are all selected.
     pub services: BTreeSet<ServiceId>,
-    /// All tasks on these.
+    /// The nodes whose tasks are all selected.
     pub nodes: BTreeSet<NodeId>,
-    /// Exactly these.
+    /// The tasks that are selected individually.
     pub tasks: BTreeSet<TaskId>,
 }
 
@@ -74,7 +74,7 @@ impl Selection {
         })
     }
 
-    /// Whether the task is meant.
+    /// Returns whether the task is selected, by its own ID, its service or its node.
     pub fn includes(&self, task: &Task) -> bool {
         let among =
             |ids: &BTreeSet<ServiceId>| task.service_id.parse().is_ok_and(|id| ids.contains(&id));
@@ -146,7 +146,8 @@ impl Selection {
         }
     }
 
-    /// Whether the context alone matches the selection.
+    /// Returns whether the service, task or node ID in a log message's context is selected, without
+    /// looking up the task.
     fn includes_claim(&self, context: &LogContext) -> bool {
         let LogContext { service_id, node_id, task_id } = context;
         service_id.parse().is_ok_and(|id| self.services.contains(&id))
@@ -155,7 +156,8 @@ impl Selection {
     }
 }
 
-/// Whether a node can be expected to answer, when it does not listen now.
+/// Decides from a node's stored state whether it can be expected to answer, although it is not
+/// listening now.
 pub fn presence(tables: &Tables, node: &NodeId) -> Presence {
     let state = tables
         .get::<Node>(node)

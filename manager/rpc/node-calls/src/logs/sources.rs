@@ -69,7 +69,7 @@ pub enum Announcement {
 }
 
 impl Sources {
-    /// No source yet.
+    /// Creates a set without any nodes.
     pub fn new(follow: bool) -> Sources {
         Sources { follow, ..Sources::default() }
     }
@@ -173,7 +173,8 @@ impl Sources {
         self.nodes.values().filter_map(until).min()
     }
 
-    /// Whether nothing more is expected.
+    /// Returns whether no more logs are expected: the client does not follow, and all nodes are
+    /// done.
     pub fn is_complete(&self) -> bool {
         !self.follow && self.nodes.values().all(|source| *source == Source::Done)
     }

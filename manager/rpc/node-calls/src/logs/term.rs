@@ -70,7 +70,8 @@ impl Subscription {
         self.queue.send(Queued { messages, _room: room }).await.map_err(|_| gone())
     }
 
-    /// Whether the client requested this stream. Engines always send both.
+    /// Returns whether the client has requested the message's stream (stdout or stderr). Engines
+    /// always send both.
     fn wants(&self, message: &LogMessage) -> bool {
         let asked = self.opening.options.as_ref().map_or(&[][..], |options| &options.streams);
         asked.is_empty()

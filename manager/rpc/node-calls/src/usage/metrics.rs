@@ -17,7 +17,7 @@ use skep_store::Tables;
 
 use skep_rpc_workloads::workloads::ByService;
 
-/// In the order of `ResourceUsage::values`: name, help and divisor.
+/// The name, help text and divisor of each usage metric, in the order of `ResourceUsage::values`.
 const USAGE: [(&str, &str, f64); 6] = [
     ("skep_service_cpu_cores", "CPU that the tasks use", 1e9),
     ("skep_service_memory_bytes", "Memory that the tasks use", 1.0),

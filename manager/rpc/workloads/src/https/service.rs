@@ -16,7 +16,7 @@ use skep_records::ReadResult as _;
 use skep_store::Tx;
 use tonic::{Request, Response, Status};
 
-/// Concurrent queries.
+/// The most queries that run at the same time.
 const QUERIES_MAX: usize = 4;
 
 type Reply<T> = Result<Response<T>, Status>;

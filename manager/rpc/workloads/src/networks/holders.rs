@@ -19,11 +19,11 @@ pub enum Holder<'a> {
     Reserved(&'a str),
     /// Used by all engines for their load balancers.
     Engines,
-    /// A virtual address.
+    /// A service, which has the address as its virtual IP.
     Service(&'a Service),
     /// A container of a service, or one that was attached by hand.
     Task(&'a Task),
-    /// A load balancer.
+    /// A node, which uses the address for its load balancer.
     Node(&'a Node),
 }
 

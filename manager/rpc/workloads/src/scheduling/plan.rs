@@ -32,7 +32,7 @@ use crate::workloads;
 const TASKS_LISTED_MAX: usize = 1_000;
 /// Maximum number of simulated update steps; with more tasks each step replaces more of them.
 const PASSES_MAX: usize = 200;
-/// Decisions per call.
+/// The most scheduling decisions that one call makes.
 const DECISIONS_MAX: usize = 10_000;
 
 /// Waiting tasks that are checked for a blocked start; each check evaluates every node.
@@ -130,7 +130,7 @@ fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
     step.collect()
 }
 
-/// In a data group that has no node yet, all tasks follow the first one.
+/// Places all tasks of a data group that has no node yet on the node of its first task.
 fn keep_together(state: &mut SchedulerState, steps: &mut [Step], now: SystemTime) {
     let new = steps.iter_mut().filter_map(|step| step.new.as_mut());
     let mut free = new.filter(|(_, task)| pinned_node(task).is_none());

@@ -31,7 +31,7 @@ use skep_records::{RecordError, job_schedule};
 use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
-/// Concurrent queries.
+/// The most queries that run at the same time.
 const QUERIES_MAX: usize = 2;
 
 /// The service. Cheap to clone; all clones are one service.

@@ -60,7 +60,7 @@ enum Outcome {
 /// The checks that show whether the service works.
 struct Checks {
     health: Option<Check>,
-    /// The user's command.
+    /// The check command that the user has configured, if any.
     command: Option<Check>,
     /// Whether the image declares a port, and so is that of a server.
     has_port: bool,

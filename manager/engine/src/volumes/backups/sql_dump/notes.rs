@@ -26,7 +26,7 @@ pub struct Notes {
 #[derive(Debug, PartialEq, Eq)]
 pub struct SavedFile {
     pub name: String,
-    /// In PostgreSQL's encoding `escape`.
+    /// The lines of the file, in PostgreSQL's `escape` encoding.
     pub lines: Vec<String>,
 }
 

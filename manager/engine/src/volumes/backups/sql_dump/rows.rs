@@ -28,7 +28,7 @@ pub struct Contents {
 pub struct Table {
     /// The line of the dump that has chosen its database.
     database_line: Vec<u8>,
-    /// As the dump has it, with its quotes.
+    /// The table's name as the dump spells it, including quotes.
     name: Vec<u8>,
     pub rows: u64,
     /// Whether it is a system-versioned table of MariaDB, whose earlier rows a dump can have too.

@@ -12,7 +12,8 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// In one sentence; `None` if the task neither moves nor was made or stopped by a move.
+/// Describes the task's move in one sentence. Returns `None` if the task neither moves nor was
+/// created or stopped by a move.
 pub fn moved(tables: &Tables, report: &mut MoveReport<'_>, task: &Task) -> Option<String> {
     let planned = TaskMove::planned(task);
     if planned.is_some() && !is_alive(task) {

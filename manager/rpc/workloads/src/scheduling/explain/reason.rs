@@ -29,9 +29,9 @@ const LOGS_HINT: &str = "check its logs with `skep service logs`";
 /// A reason with hints.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Reason {
-    /// In one sentence.
+    /// The reason, in one sentence.
     pub text: String,
-    /// The likeliest first.
+    /// Hints for the operator, the one most likely to help first.
     pub hints: Vec<String>,
 }
 

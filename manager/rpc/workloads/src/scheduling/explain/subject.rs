@@ -127,7 +127,8 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
     notes
 }
 
-/// Whether the task's place stays empty although its work is not done.
+/// Returns whether the task will not be restarted although its work is not done, so that its slot
+/// stays empty.
 fn is_given_up(tables: &Tables, task: &Task) -> bool {
     empty_slot_reason(tables, task).is_some_and(|why| why != NoRestartReason::Done)
 }

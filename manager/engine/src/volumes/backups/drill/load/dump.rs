@@ -19,7 +19,7 @@ use crate::volumes::backups::sql_dump::{
 const SEARCH_PATH: &str = "SET search_path = pg_catalog, public;";
 
 pub struct Dump {
-    /// Its path in the containers.
+    /// The path of the dump file inside the containers.
     pub path: String,
     pub format: Format,
     pub notes: Notes,

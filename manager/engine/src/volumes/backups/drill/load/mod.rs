@@ -179,11 +179,15 @@ impl Load<'_> {
         Ok(container)
     }
 
-    /// Returns the function of the database's script that loads this dump.
+    /// Returns the name of the function in the database's script that loads this dump.
     ///
-    /// If the user has changed the password in the service's variables since the dump, the
-    /// application uses the new one. An unchanged variable says nothing: images read it only for a
-    /// new database, so it may have been out of date for years.
+    /// A dump with system tables gets `load_with_system_tables`. Otherwise, if the login in the
+    /// service's variables is known to have changed since the dump, this adds a warning and chooses
+    /// `load_with_new_password`. All other dumps get `load`.
+    ///
+    /// If the user has changed the password in the variables, the application uses the new one. An
+    /// unchanged variable says nothing: images read it only for a new database, so it may have been
+    /// out of date for years.
     async fn choose_load_function(&mut self, client: &Client<'_>) -> Step<&'static str> {
         if self.dump.contents.has_system_tables {
             return Ok("load_with_system_tables");

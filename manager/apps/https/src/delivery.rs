@@ -55,7 +55,7 @@ struct Plan {
     checks_digest: Bytes,
     /// The error that prevents a new file from being built, so that nodes keep their current one.
     obstacle: Option<ReadError>,
-    /// The nodes to deliver to, by the node ID of their daemon.
+    /// The nodes to deliver to, each with its proxy containers, by the node ID of its daemon.
     nodes: BTreeMap<String, ProxyNode>,
     /// The services whose tasks it was made from.
     service_ids: BTreeSet<String>,

@@ -57,7 +57,7 @@ struct Holder {
 }
 
 struct State {
-    /// The daemons that may hold a proxy file with task addresses, by their node ID.
+    /// The proxy files that each daemon may have, by the daemon's node ID.
     holders: BTreeMap<String, Holder>,
     /// The daemons on whose nodes a proxy may be running.
     with_proxy: BTreeSet<String>,

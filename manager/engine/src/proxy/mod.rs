@@ -58,8 +58,8 @@ pub struct Proxy {
 
 #[derive(Default)]
 struct State {
-    /// The task that listens for each proxy container on this node, by container ID. Removing an
-    /// entry aborts its task.
+    /// The task that serves ACME challenges on the loopback address inside each proxy container, by
+    /// container ID. Removing an entry aborts its task.
     listeners: BTreeMap<String, AbortOnDropHandle<()>>,
     last_command_at: Option<Instant>,
     /// The containers whose bridge was last checked, and when.

@@ -184,7 +184,7 @@ fn rotation(facts: &Facts<'_>, cluster: &Cluster) -> Option<Finding> {
     )
 }
 
-/// Reports managers whose keys on disk are not encrypted as the swarm's autolock setting says.
+/// Checks that the managers' keys on disk are encrypted if autolock is on, and only then.
 pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     const ID: Id = Id::Autolock;
     let Some(cluster) = facts.cluster() else { return Vec::new() };

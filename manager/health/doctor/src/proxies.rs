@@ -68,7 +68,7 @@ fn own_proxy(tables: &Tables) -> Option<&Service> {
     tables.find_one::<Service>(By::Name(SERVICE.into())).map(|service| &**service)
 }
 
-/// Reports proxies to which all visitors appear to come from one address. Nodes with the same
+/// Reports proxies to which all IPv6 visitors appear to come from one address. Nodes with the same
 /// address and cause share a finding.
 pub fn shared_addresses(facts: &Facts<'_>) -> Vec<Finding> {
     let (Some(tables), Some(samples)) = (facts.tables, facts.samples) else { return Vec::new() };

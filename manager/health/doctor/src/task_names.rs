@@ -11,7 +11,7 @@ use skep_proto::swarmkit::{Service, Task, TaskState};
 
 use super::{Facts, LISTED_MAX, actions, objects};
 
-/// Reports each service with a task that a manager lists in `unnamed_tasks`.
+/// Reports each service with a running task whose DNS name its engine has not published.
 pub fn unnamed_tasks(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let reported = facts.reports().flat_map(|(_, report)| &report.unnamed_tasks);

@@ -76,7 +76,7 @@ pub enum BlockReason {
     Unreadable {
         /// The network's name.
         network: String,
-        /// Which part.
+        /// The name of the part of the spec that cannot be parsed.
         what: &'static str,
         /// The invalid text.
         text: String,
@@ -116,7 +116,7 @@ pub enum BlockReason {
     /// A required network is itself blocked.
     #[error("{reason}")]
     Network {
-        /// The network.
+        /// The required network that is blocked.
         id: NetworkId,
         /// Why the network is blocked.
         reason: Box<BlockReason>,

@@ -21,7 +21,8 @@ use super::{
     ports::PortTable,
 };
 
-/// Whether the endpoint matches the spec.
+/// Returns whether the service's endpoint has the ports and the virtual addresses that its spec
+/// asks for.
 pub(super) fn is_current(
     tables: &Tables,
     allocations: &mut Allocations,

@@ -58,7 +58,8 @@ impl Kind<'_> {
     }
 }
 
-/// Whether the network is completely allocated.
+/// Returns whether the network is completely allocated: it has a driver state and IPAM options. An
+/// overlay network also needs VXLAN IDs and at least one subnet, each with a gateway.
 pub(super) fn is_allocated(network: &Network) -> bool {
     let (Some(driver), Some(ipam)) = (&network.driver_state, &network.ipam) else { return false };
     match Kind::of(network) {

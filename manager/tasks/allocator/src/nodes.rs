@@ -179,7 +179,8 @@ pub fn network_without_address<'t>(node: &Node, task: &'t Task) -> Option<&'t Ne
     })
 }
 
-/// Whether the network is one that a node has attachments in.
+/// Returns whether every node gets an attachment to this network. That is true only of the ingress
+/// network, once it is allocated.
 pub(super) fn is_on_every_node(network: &Network) -> bool {
     skep_objects::network::is_ingress(network) && network::is_allocated(network)
 }

@@ -41,7 +41,7 @@ impl fmt::Display for Item {
 /// The result for one item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PassOutcome {
-    /// Nothing is missing.
+    /// The item has everything that it needs allocated.
     Done,
     /// Blocked until one of these conditions occurs. If there are none, only another spec helps.
     Blocked(Vec<WakeCondition>),

@@ -16,7 +16,7 @@ use super::BlockReason;
 
 /// The first port that a service gets which leaves the choice to the cluster (SwarmKit's range).
 pub const DYNAMIC_PORT_MIN: u32 = 30_000;
-/// The last one.
+/// The last port of the range from which published ports are assigned automatically.
 pub const DYNAMIC_PORT_MAX: u32 = 32_767;
 
 /// A protocol's number and a port.

@@ -30,7 +30,7 @@ pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one
 pub struct NetworkRoom {
     /// The network's ID.
     pub id: String,
-    /// The name.
+    /// The network's name.
     pub name: String,
     /// Whether published ports use it.
     pub is_ingress: bool,
@@ -67,13 +67,13 @@ impl NetworkRoom {
         rooms.min_by_key(|room| (!room.is_nearly_full(), room.free))
     }
 
-    /// Whether it is time to warn.
+    /// Returns whether at most a fifth of the addresses is free, which calls for a warning.
     pub fn is_nearly_full(&self) -> bool {
         self.free <= self.total / FREE_PART
     }
 }
 
-/// The warning.
+/// Formats the warning that the network is nearly full.
 impl fmt::Display for NetworkRoom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let subnets: Vec<String> = self.subnets.iter().map(IpNet::to_string).collect();

@@ -83,8 +83,8 @@ impl AllocatorStatus {
         }
     }
 
-    /// This manager begins to lead, until the result is dropped. Logs the inconsistencies that the
-    /// store has.
+    /// Marks this manager as the leader until the result is dropped. Logs the inconsistencies that
+    /// the store has.
     pub(super) fn begin(&self, tables: &Tables) -> Leading {
         // Changes in progress resolve themselves.
         let found = audit::audit(tables);

@@ -34,7 +34,7 @@ pub enum VxlanError {
     InUse {
         /// The network that asked.
         network: NetworkId,
-        /// The id.
+        /// The requested VXLAN ID.
         id: u32,
         /// The network that has it.
         holder: NetworkId,
@@ -46,7 +46,7 @@ pub enum VxlanError {
     OutOfRange {
         /// The network that asked.
         network: NetworkId,
-        /// The number.
+        /// The requested VXLAN ID.
         id: u32,
     },
 }

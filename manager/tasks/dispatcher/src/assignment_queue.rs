@@ -28,9 +28,9 @@ pub enum TaskChange {
 pub struct Dirty {
     /// Anything may be different.
     pub everything: bool,
-    /// Tasks.
+    /// The tasks that may have changed, each with its change.
     pub tasks: BTreeMap<TaskId, TaskChange>,
-    /// Volumes.
+    /// The volumes that may have changed.
     pub volumes: BTreeSet<VolumeId>,
     /// Deferred tasks, to be checked again.
     pub deferred: BTreeMap<TaskId, TaskChange>,

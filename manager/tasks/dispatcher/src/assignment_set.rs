@@ -270,7 +270,7 @@ impl Changes {
         self.tasks.push(change(task, AssignmentAction::Update));
     }
 
-    /// Whether an incremental message can take more.
+    /// Returns whether an incremental message is still below its limits for changes and for bytes.
     fn has_room(&self) -> bool {
         self.len() < INCREMENTAL_CHANGES_MAX && self.bytes < INCREMENTAL_BYTES_MAX
     }

@@ -128,7 +128,8 @@ impl AssignmentStream {
         self.wait_until(slot).await
     }
 
-    /// This must be the last wait before a message, because a permit that is held is replaced.
+    /// Waits for a permit to send a message. This must be the last wait before the message, because
+    /// a permit that is held is replaced.
     async fn wait_for_permit(&mut self) -> Result<(), Status> {
         // Boxed, because all streams would otherwise have room for it all the time.
         until_end(&mut self.signal, Box::pin(self.leadership.unanswered.permit())).await?;

@@ -43,9 +43,9 @@ pub struct NodeCounts {
 /// Why silent nodes are not declared down yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// More fell silent than may be lost at once.
+    /// More nodes have fallen silent than may be declared down at once.
     Many(NodeCounts),
-    /// More than half are silent.
+    /// More than half of the nodes are silent.
     Most(NodeCounts),
     /// No node is left that could take over the tasks.
     All(NodeCounts),

@@ -69,7 +69,8 @@ impl EnginePort {
         }
     }
 
-    /// Whether a probe can tell that the engine is alive.
+    /// Returns whether a probe of the port can tell that the engine is alive. It cannot in the
+    /// state `UNKNOWN`, as on a node without an engine.
     pub fn may_answer(&self) -> bool {
         !self.is(UNKNOWN)
     }

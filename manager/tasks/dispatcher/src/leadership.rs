@@ -55,7 +55,7 @@ use super::{
 pub(super) struct Leadership {
     pub store: Store,
     pub group: Arc<dyn RaftGroup>,
-    /// This manager's node: reports are stamped with it.
+    /// The ID of this manager's node, which is recorded in the status reports that it writes.
     pub own_node: String,
     pub clock: Clock,
     pub sessions: Sessions,

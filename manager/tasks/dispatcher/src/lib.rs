@@ -84,7 +84,7 @@ use self::{
 /// The dispatcher's configuration.
 #[derive(Clone)]
 pub struct DispatcherConfig {
-    /// The objects.
+    /// The store with the cluster's objects.
     pub store: Store,
     /// The managers, and the proof that this one leads.
     pub group: Arc<dyn RaftGroup>,
@@ -110,7 +110,7 @@ pub struct DispatcherService {
 struct Inner {
     config: DispatcherConfig,
     leadership: ArcSwapOption<Leadership>,
-    /// A leadership began.
+    /// Notified when this manager becomes the leader.
     began: Notify,
     /// Each leadership has its own seed, or it would hand out the session IDs of the last one.
     next_seed: AtomicU64,

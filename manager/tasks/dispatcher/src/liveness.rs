@@ -76,7 +76,7 @@ impl HeartbeatDeadline {
         }
     }
 
-    /// Whether a heartbeat is missing.
+    /// Returns whether the node's next heartbeat is overdue at `now`.
     pub fn is_overdue(&self, now: Duration) -> bool {
         self.overdue_ms.load(Ordering::Relaxed) <= millis(now)
     }
@@ -93,7 +93,7 @@ enum NodeState {
     Unknown { deadline: u64 },
     /// A session is being opened.
     Registering { deadline: u64 },
-    /// In session.
+    /// The node has a session, whose heartbeats are tracked.
     Live { session: SessionId, heartbeat: Arc<HeartbeatDeadline> },
     /// The node's deadline has expired, but it is not declared down yet.
     Silent { registered: bool },
@@ -122,14 +122,14 @@ pub enum Expired {
     Silent {
         /// The node.
         node: NodeId,
-        /// The session.
+        /// The session that has ended, if the node had one.
         session: Option<SessionId>,
     },
     /// The node stays unknown for now, because too many nodes fell silent together. Reported once.
     Held {
         /// The node.
         node: NodeId,
-        /// The reason.
+        /// Why the node is not declared down yet.
         hold: Hold,
     },
     /// The node is declared down.
@@ -170,7 +170,7 @@ struct Watched {
     queued_as: u64,
     /// Managers without an engine run no tasks, so their silence says nothing about the others.
     runs_tasks: bool,
-    /// Until when it counts as just reconnected.
+    /// The time until which the node counts as having just reconnected.
     reconnected_until: u64,
 }
 
@@ -223,7 +223,7 @@ impl Liveness {
         self.set(*node, NodeState::Live { session, heartbeat });
     }
 
-    /// Whether the node can run tasks. It can unless this says otherwise.
+    /// Records whether the node can run tasks. By default it can.
     pub fn set_runs_tasks(&mut self, node: &NodeId, runs_tasks: bool) {
         if let Some(watched) = self.nodes.get_mut(node) {
             watched.runs_tasks = runs_tasks;

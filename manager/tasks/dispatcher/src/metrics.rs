@@ -18,7 +18,7 @@ pub struct DispatcherMetrics {
     scheduling_delay: Histogram,
     /// Messages with assignments that nodes were sent.
     pub(super) assignment_messages: Counter,
-    /// Changes in them.
+    /// The changes that those assignment messages contained.
     pub(super) assignment_changes: Counter,
     /// States of tasks that nodes reported.
     pub(super) statuses: Counter,

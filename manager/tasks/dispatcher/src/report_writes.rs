@@ -141,7 +141,8 @@ async fn write(leadership: &Leadership, batch: Batch) {
     }
 }
 
-/// Whether the write may succeed later.
+/// Returns whether the write has failed and should be retried: the store refused it, or its outcome
+/// is unknown. A write that was too large or was aborted is logged and dropped.
 fn is_refused(
     result: &Result<(), UpdateError<impl std::error::Error>>,
     kind: &str,

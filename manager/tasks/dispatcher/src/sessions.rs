@@ -132,7 +132,7 @@ impl Session {
         self.heartbeat_count.load(Relaxed)
     }
 
-    /// Whether the node has already had to send its next heartbeat.
+    /// Returns whether the time for the node's next heartbeat has come.
     pub fn is_heartbeat_due(&self, now: Duration) -> bool {
         Duration::from_millis(self.heartbeat_due_ms.load(Relaxed)) <= now
     }

@@ -30,7 +30,7 @@ pub struct Reports {
 /// Reports that are written together.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// States of tasks.
+    /// The reported status of each task.
     pub tasks: Vec<(TaskId, TaskStatus)>,
     /// Volumes that a node no longer uses.
     pub released: Vec<(VolumeId, NodeId)>,
@@ -79,12 +79,12 @@ impl Reports {
         self.transient.len() + self.ready.len() + self.unpublished.len()
     }
 
-    /// Whether no task is in a transient state.
+    /// Returns whether no report of a transient state is waiting.
     pub fn is_transient_empty(&self) -> bool {
         self.transient.is_empty()
     }
 
-    /// Whether no report can be written now.
+    /// Returns whether nothing is ready to be written: no task status and no unpublished volume.
     pub fn is_ready_empty(&self) -> bool {
         self.ready.is_empty() && self.unpublished.is_empty()
     }

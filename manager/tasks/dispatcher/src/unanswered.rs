@@ -25,7 +25,7 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// See the module. All times are of the same clock.
 #[derive(Debug)]
 pub struct Unanswered {
-    /// One for each further message.
+    /// One permit for each further message that may be sent before a node answers.
     permits: Semaphore,
     /// When each node was sent the first message that it has not answered.
     since: Mutex<HashMap<NodeId, Duration>>,
@@ -83,7 +83,7 @@ impl Unanswered {
     }
 }
 
-/// Whether a node answers this message with a report.
+/// Returns whether the message assigns a new task, which the node will answer with a status report.
 pub fn has_new_task(message: &AssignmentsMessage) -> bool {
     let updates =
         message.changes.iter().filter(|change| change.action() == AssignmentAction::Update);

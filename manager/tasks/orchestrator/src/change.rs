@@ -12,7 +12,7 @@ use super::leaving;
 /// A change of one task.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Change {
-    /// A new task.
+    /// Create this task.
     Create(Box<Task>),
     /// Set the desired state.
     Desire(TaskId, TaskState),

@@ -23,7 +23,8 @@ use super::{
 const STATUS_DELAY: Duration =
     skep_scheduler::STATUS_TEXT_INTERVAL.saturating_add(Duration::from_secs(1));
 
-/// Whether a node would take the task if its volume were free.
+/// Returns whether the task is pending and its status says that a cluster volume is in use. A node
+/// would take the task if the volume were free.
 pub(super) fn waits_for_release(task: &Task) -> bool {
     state(task) == TaskState::Pending as i32
         && task.status.as_ref().is_some_and(|status| status.err.contains(IN_USE))
@@ -35,7 +36,8 @@ pub(super) fn must_stop_first(tables: &Tables, task: &Task) -> bool {
         .any(|volume| is_single_node(volume) || sharing(volume) == Sharing::OneWriter)
 }
 
-/// Whether both tasks have a volume on one node that allows only one writer.
+/// Returns whether both tasks are on the same node, and share a cluster volume that allows only one
+/// task or one writer.
 pub(super) fn exclude_each_other(tables: &Tables, old: &Task, new: &Task) -> bool {
     let mut common = of_task(tables, new)
         .filter(|one| old.volumes.iter().any(|attachment| attachment.id == one.id));

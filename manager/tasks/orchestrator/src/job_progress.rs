@@ -34,7 +34,7 @@ pub(super) struct JobProgress {
     marks: Vec<CompletionState>,
     under_way: usize,
     max_concurrent: usize,
-    /// No slot below is open.
+    /// The index from which to search `marks` for an open completion. None below it is open.
     open_from: usize,
 }
 

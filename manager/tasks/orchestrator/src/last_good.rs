@@ -182,7 +182,7 @@ impl<'a> LastGood<'a> {
         (is_useful && can_run_again(tables, good.task)).then_some(good)
     }
 
-    /// Whether `other` has the spec that ran well.
+    /// Returns whether `other` is an outdated task with the same containers as the last good spec.
     pub(super) fn includes(&self, other: &Task) -> bool {
         has_same_containers(&other.spec, &self.task.spec) && self.is_outdated(other)
     }

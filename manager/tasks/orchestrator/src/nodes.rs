@@ -41,12 +41,13 @@ pub(super) enum Eligibility {
     NodeRemoved,
 }
 
-/// Whether a global service has a task on the node.
+/// Decides whether a global service should have a task of its current spec on the node.
 pub(super) fn eligibility(service: &Service, node: Option<&Node>) -> Eligibility {
     eligibility_for(TaskSource::current(service), node)
 }
 
-/// Whether a global service has a task of this spec on the node.
+/// Decides whether a global service should have a task of this spec on the node, from the node's
+/// availability and the spec's constraints.
 pub(super) fn eligibility_for(source: TaskSource<'_>, node: Option<&Node>) -> Eligibility {
     let Some(node) = node else { return Eligibility::NodeRemoved };
     if is_unavailable(Some(node)) || !meets_constraints(source, node) {
@@ -83,7 +84,8 @@ pub fn is_eligible(service: &Service, node: &Node) -> bool {
     eligibility(service, Some(node)) == Eligibility::Eligible
 }
 
-/// Whether a node meets the constraints of the service, available or not.
+/// Returns whether any node, available or not, meets the service's constraints. Paired daemons do
+/// not count.
 pub fn has_matching_node(tables: &Tables, service: &Service) -> bool {
     let mut nodes = tables.all::<Node>().filter(|node| !skep_objects::node::is_paired_daemon(node));
     nodes.any(|node| meets_constraints(TaskSource::current(service), node))

@@ -370,7 +370,8 @@ fn wanted(tasks: &[&Arc<Task>]) -> usize {
     tasks.iter().filter(|task| is_wanted(task)).count()
 }
 
-/// Whether the task's slot has to be reconciled.
+/// Returns whether the task's slot has to be reconciled. It does if the task is wanted and waits to
+/// start, has failed, is on an unavailable node, must stop, or is an unstarted task of a job.
 fn needs_reconcile(tables: &Tables, task: &Task) -> bool {
     let displaced = || !task.node_id.is_empty() && is_unavailable(node_of(task, tables));
     let waits = task.desired_state <= TaskState::Ready as i32;

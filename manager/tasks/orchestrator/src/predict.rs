@@ -42,7 +42,7 @@ pub enum SlotChange {
 /// A slot and what would happen to it.
 #[derive(Clone, Debug)]
 pub struct PredictedSlot {
-    /// The change.
+    /// What would happen to the slot.
     pub change: SlotChange,
     /// The slot.
     pub slot: Slot,

@@ -65,7 +65,8 @@ pub(crate) fn record_replaced(
     Ok(())
 }
 
-/// Whether the service's current spec is the one that has proved itself.
+/// Returns whether the service's current spec is recorded as proven: it has the record's
+/// containers, and its version is below the record's `later_version`.
 pub(crate) fn is_recorded(tables: &Tables, service: &Service) -> bool {
     let Some(proven) = proven_spec::get(tables, &service.id).unreadable_as_absent() else {
         return false;
@@ -74,7 +75,7 @@ pub(crate) fn is_recorded(tables: &Tables, service: &Service) -> bool {
         && has_containers(&proven, service.task_spec())
 }
 
-/// Whether the spec has the containers that have proved themselves.
+/// Returns whether the spec's containers have the same digest as those of the proven spec.
 pub(crate) fn has_containers(proven: &ProvenSpec, spec: Option<&TaskSpec>) -> bool {
     spec.is_some_and(|spec| proven_spec::containers_digest(spec) == proven.containers_digest)
 }

@@ -42,9 +42,9 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// When a replacement may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Now.
+    /// The replacement may start at once.
     Now,
-    /// Not before this time.
+    /// The replacement must not start before this time.
     At(UnixMicros),
     /// When the predecessors have stopped, and at this time at the latest.
     AfterStop(UnixMicros),

@@ -106,7 +106,7 @@ impl<'a> SlotState<'a> {
         holders(self.service, &self.tasks)
     }
 
-    /// Whether a new task belongs here: nothing holds the slot.
+    /// Returns whether no task holds the slot, so that a new task may take it.
     pub(super) fn is_vacant(&self) -> bool {
         self.holders().is_empty()
     }
@@ -425,7 +425,8 @@ impl<'a> SlotState<'a> {
         task
     }
 
-    /// Whether the service should have a task here; always true for numbered slots.
+    /// Decides whether the service should have a task in this slot. Numbered slots are always
+    /// eligible.
     fn eligibility(&self) -> Eligibility {
         let Slot::Node(node) = self.at.slot else { return Eligibility::Eligible };
         let node = self.tables.get::<skep_proto::swarmkit::Node>(&node).map(|node| &**node);

@@ -102,7 +102,9 @@ impl<'a> SlotState<'a> {
         UpdatePhase::of(self.service).has_failed() && !is_dirty(self.service, task, None)
     }
 
-    /// Whether the successor `new` can start as soon as `old` has stopped.
+    /// Returns whether `old` may stop for its successor `new`. Normally `new` must be prepared, and
+    /// its restart delay over. `old` stops earlier if the service does not prepare first, or if
+    /// `new` needs its volume or has waited too long for its addresses.
     fn may_stop_for(
         &self,
         new: &Task,

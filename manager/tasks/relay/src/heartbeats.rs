@@ -46,7 +46,8 @@ pub struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Whether to use [`send`](Self::send).
+    /// Returns whether heartbeats are to be batched with [`send`](Self::send): another manager
+    /// leads, and batches have not turned out to be unsupported in this term.
     pub fn are_batched(&self, term: Term) -> bool {
         !term.is_own && term.number > self.unsupported_in.load(Relaxed)
     }

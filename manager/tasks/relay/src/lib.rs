@@ -43,7 +43,7 @@ pub type Gateway = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible
 /// A raft term that has a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Term {
-    /// The number.
+    /// The raft term's number.
     pub number: u64,
     /// Whether this manager is its leader.
     pub is_own: bool,

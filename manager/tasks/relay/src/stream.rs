@@ -70,7 +70,7 @@ struct ResumableBody {
 }
 
 enum State {
-    /// From the leader of this term.
+    /// The stream is open, and relays the response body of the leader of `term`.
     Open {
         body: Body,
         term: u64,

@@ -138,7 +138,7 @@ impl Reports {
         slow.map(|(node_id, _)| node_id.clone()).collect()
     }
 
-    /// Whether a node samples slowly.
+    /// Returns whether the node's latest report says that it samples slowly, as idle nodes do.
     pub fn is_slow(&self, node_id: &str) -> bool {
         self.by_node.lock().get(node_id).is_some_and(is_slow)
     }

@@ -195,7 +195,8 @@ fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Whether the task waits for something other than a suitable node.
+/// Returns whether a wanted task waits for something other than a suitable node: its data is
+/// missing, or its status says that it is not allowed.
 pub fn is_held(task: &Task) -> bool {
     is_wanted(task)
         && (waits_for_data(task) || status_error(task).starts_with(blocked::NOT_ALLOWED))

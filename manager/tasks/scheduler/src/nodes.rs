@@ -133,7 +133,7 @@ impl NodeInfo {
         &self.object
     }
 
-    /// Whether it is ready and active.
+    /// Returns whether the node accepts tasks, because it is ready and active.
     pub fn accepts(&self) -> bool {
         self.accepts
     }
@@ -153,7 +153,7 @@ impl NodeInfo {
         self.tasks.iter()
     }
 
-    /// Whether the task holds something on it.
+    /// Returns whether the task's resources are counted on this node.
     pub fn has_task(&self, task: &TaskId) -> bool {
         self.tasks.contains(task)
     }
@@ -235,7 +235,7 @@ impl Nodes {
         self.generation
     }
 
-    /// One more than the greatest index.
+    /// Returns the number of node slots, which is one more than the greatest index.
     pub fn slots(&self) -> usize {
         self.slots.len()
     }

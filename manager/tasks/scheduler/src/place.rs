@@ -54,7 +54,8 @@ impl SchedulerState {
         out
     }
 
-    /// Whether status texts are delayed by [`STATUS_TEXT_INTERVAL`].
+    /// Returns whether any status texts still wait to be written, delayed by
+    /// [`STATUS_TEXT_INTERVAL`].
     pub fn status_texts_due(&self) -> bool {
         !self.status_due.is_empty()
     }

@@ -45,11 +45,11 @@ impl GroupKey {
 /// The properties that all tasks of a group share.
 #[derive(Debug)]
 pub struct GroupSpec {
-    /// The group.
+    /// The key that identifies the group.
     pub key: GroupKey,
-    /// The service.
+    /// The service of the group's tasks, if they have one.
     pub service: Option<Id>,
-    /// The requirements.
+    /// What each task of the group requires of its node.
     pub requirements: Requirements,
 }
 

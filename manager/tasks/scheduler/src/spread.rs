@@ -53,7 +53,7 @@ pub enum Tree {
     Leaf(BinaryHeap<Reverse<Rank>>),
     /// Branches by the value of a label.
     Branches {
-        /// Each with the tasks of the service in it.
+        /// All branches, each with the number of the service's tasks in it.
         all: Vec<(u32, Tree)>,
         /// The entries that have room: each with its number of tasks, its best node and its index
         /// in `all`.

@@ -39,16 +39,16 @@ pub(super) enum TrackedTask {
     Assigned(Assignment),
     /// The task waits for a node.
     Queued {
-        /// The group.
+        /// The properties of the task's group.
         spec: Arc<GroupSpec>,
         /// The place in the queue.
         slot: u64,
     },
     /// The task waits for the node that it was created with, or is pinned to.
     Preassigned {
-        /// The group.
+        /// The properties of the task's group.
         spec: Arc<GroupSpec>,
-        /// The node.
+        /// The node that the task waits for.
         node: NodeId,
         /// Whether it is only pinned to the node.
         is_pinned: bool,

@@ -11,7 +11,7 @@ use skep_proto::skep::StackPolicy;
 use skep_records::ReadError;
 use skep_store::{Kind, Tables};
 
-/// The longest exception.
+/// The maximum length of an exception's text.
 const EXCEPTION_BYTES_MAX: usize = 512;
 
 /// The placeholder for a name in help texts and refusals.
@@ -91,7 +91,8 @@ pub(crate) fn capability(text: &str) -> String {
 }
 
 impl Exception {
-    /// Whether it allows more than `other`, which it [replaces](Self::replaces).
+    /// Returns whether this exception allows more than `other`, which it
+    /// [replaces](Self::replaces).
     pub(crate) fn exceeds(&self, other: &Exception) -> bool {
         match (self, other) {
             (Exception::Bind { is_read_only, .. }, _) => !is_read_only,
@@ -102,7 +103,8 @@ impl Exception {
         }
     }
 
-    /// Whether a policy can have only one of the two.
+    /// Returns whether a policy can have only one of the two exceptions: they are binds of the same
+    /// path, limits of the same kind, or equal.
     pub fn replaces(&self, other: &Exception) -> bool {
         match (self, other) {
             (Exception::Bind { path, .. }, Exception::Bind { path: other, .. }) => {
@@ -257,7 +259,7 @@ impl Policy {
         })
     }
 
-    /// Whether an exception includes this one.
+    /// Returns whether one of the policy's exceptions grants at least what `needed` asks for.
     pub fn allows(&self, needed: &Exception) -> bool {
         self.0.iter().any(|granted| match (granted, needed) {
             (Exception::Bind { is_read_only: only, .. }, Exception::Bind { is_read_only, .. }) => {

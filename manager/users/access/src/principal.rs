@@ -68,7 +68,8 @@ impl Principal {
         })
     }
 
-    /// Whether nothing restricts it.
+    /// Returns whether the principal has the `Administer` permission in all stacks, so that nothing
+    /// restricts it.
     pub fn is_admin(&self) -> bool {
         self.may(Permission::Administer, None)
     }
@@ -78,12 +79,12 @@ impl Principal {
         self.grants.iter().any(|grant| grant.gives(permission, stack))
     }
 
-    /// Whether it has the permission in at least one stack.
+    /// Returns whether the principal has the permission in at least one stack.
     pub fn may_somewhere(&self, permission: Permission) -> bool {
         self.grants.iter().any(|grant| grant.has(permission))
     }
 
-    /// Whether it still has everything that it had `before`.
+    /// Returns whether the principal still has every permission that the grants of `before` gave.
     pub fn covers(&self, before: &Principal) -> bool {
         before.grants.iter().all(|grant| {
             let stack = Some(grant.stack.as_str()).filter(|stack| !stack.is_empty());

@@ -23,7 +23,7 @@ use crate::{
 
 /// A request that a user who is no administrator may make, depending on what it names.
 pub trait Request {
-    /// Whether this user may make it.
+    /// Checks that the scope's user may make this request.
     fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal>;
 }
 

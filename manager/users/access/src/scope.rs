@@ -93,7 +93,7 @@ impl<'s> Scope<'s> {
         self.require_for(permission, Kind::Task, stack_of_task(self.find::<Task>(id)?))
     }
 
-    /// Whether it has the permission for the service with this ID.
+    /// Returns whether the user has the permission for the service with this ID.
     pub(crate) fn may_for_service(&self, permission: Permission, id: &str) -> bool {
         self.may(permission, None) || self.object::<Service>(permission, id).is_ok()
     }

@@ -60,7 +60,7 @@ pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
     service.spec.as_ref().and_then(find).unwrap_or_default().exceptions
 }
 
-/// Whether anybody but an administrator may have written one of its revisions.
+/// Returns whether anybody but an administrator may have written one of the service's revisions.
 pub(crate) fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
     let is_admin = |name: &String| {
         let user = users::user(tables, name).unreadable_as_absent().unwrap_or_default();

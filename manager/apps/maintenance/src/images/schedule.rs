@@ -51,7 +51,7 @@ struct Attempt {
 struct Schedule<'m> {
     maintenance: &'m Maintenance,
     check_at: Instant,
-    /// The latest attempt for each service, by service ID.
+    /// The last check for a new image in each service's window, by service ID.
     attempts: BTreeMap<String, Attempt>,
 }
 

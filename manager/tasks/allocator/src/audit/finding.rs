@@ -20,7 +20,7 @@ pub enum Finding {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// The first owner.
+        /// The first of the two owners of the address.
         one: Owner,
         /// The second owner.
         other: Owner,
@@ -35,7 +35,7 @@ pub enum Finding {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// The owner.
+        /// The owner of the address.
         holder: Owner,
     },
     /// Something is no address, subnet or number.
@@ -43,11 +43,11 @@ pub enum Finding {
     Unreadable {
         /// The network.
         network: NetworkId,
-        /// The owner.
+        /// The object that has the unreadable text.
         holder: Owner,
         /// The expected kind of text.
         what: &'static str,
-        /// The text.
+        /// The text that cannot be parsed.
         text: String,
     },
     /// Two networks, or one twice, have the same addresses.
@@ -55,21 +55,21 @@ pub enum Finding {
         "subnet {one_net} of network {one} overlaps {other_net} of network {other}; remove one of the networks"
     )]
     SubnetsOverlap {
-        /// A network.
+        /// The network that has `one_net`.
         one: NetworkId,
-        /// The subnet.
+        /// The first of the overlapping subnets.
         one_net: IpNet,
         /// A network; may be the same.
         other: NetworkId,
-        /// The subnet.
+        /// The second of the overlapping subnets, which belongs to `other`.
         other_net: IpNet,
     },
     /// Two subnets share a VXLAN id, so nodes cannot separate their traffic.
     #[error("networks {one} and {other} both have VXLAN id {vxlan_id}; remove one of the networks")]
     VxlanIdTwice {
-        /// The ID.
+        /// The VXLAN ID that is used twice.
         vxlan_id: u32,
-        /// A network.
+        /// The first network that uses the ID.
         one: NetworkId,
         /// A network; may be the same.
         other: NetworkId,
@@ -83,7 +83,7 @@ pub enum Finding {
         port: u32,
         /// The protocol's name.
         protocol: &'static str,
-        /// A service.
+        /// The first service that publishes the port.
         one: ServiceId,
         /// A service; may be the same.
         other: ServiceId,
@@ -91,9 +91,9 @@ pub enum Finding {
     /// An object is attached to a removed network.
     #[error("{holder} is attached to network {network}, which is gone; {}", renew(holder))]
     NetworkGone {
-        /// The network.
+        /// The network that was removed.
         network: NetworkId,
-        /// The object.
+        /// The object that is still attached to it.
         holder: Owner,
     },
     /// A task was let through to the scheduler without an address.
@@ -171,7 +171,7 @@ pub enum Finding {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// The owner.
+        /// The object that has the address in the store.
         holder: Owner,
         /// The owner in the cache, if any.
         known: Option<Owner>,
@@ -181,7 +181,7 @@ pub enum Finding {
         "the leader holds VXLAN id {vxlan_id} for network {network}, which has it no more; a new leader frees it"
     )]
     VxlanIdLeaked {
-        /// The ID.
+        /// The VXLAN ID that only the cache has.
         vxlan_id: u32,
         /// The network in the cache.
         network: NetworkId,
@@ -191,7 +191,7 @@ pub enum Finding {
         "network {network} has VXLAN id {vxlan_id}, which the leader does not know; a new leader sets it right"
     )]
     VxlanIdForgotten {
-        /// The ID.
+        /// The VXLAN ID that the cache lacks.
         vxlan_id: u32,
         /// The network that has it.
         network: NetworkId,

@@ -87,7 +87,7 @@ impl Networks {
     }
 }
 
-/// Whether the managers allocate the network's addresses.
+/// Returns whether the network is an overlay network, whose addresses the managers allocate.
 pub(super) fn spans_nodes(network: &Network) -> bool {
     Kind::of(network) == Kind::Overlay
 }

@@ -37,7 +37,7 @@ pub enum IpamError {
         network: NetworkId,
         /// The prefix length of the blocks.
         prefix: u8,
-        /// The pools.
+        /// The default address pools.
         pools: Vec<IpNet>,
     },
     /// The default pools have no free subnet of the requested family and size.
@@ -50,7 +50,7 @@ pub enum IpamError {
         network: NetworkId,
         /// The request, such as `0.0.0.0/26`.
         size: IpNet,
-        /// The pools.
+        /// The default address pools.
         pools: Vec<IpNet>,
     },
     /// The subnet is not the network's alone.
@@ -74,7 +74,7 @@ pub enum IpamError {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// The owner.
+        /// The owner that already holds the address.
         holder: Owner,
     },
     /// The address is in none of the network's subnets.
@@ -87,7 +87,7 @@ pub enum IpamError {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// The subnets.
+        /// The network's subnets.
         subnets: Vec<IpNet>,
     },
     /// The address is that of the subnet itself.
@@ -121,7 +121,7 @@ pub enum IpamError {
     RangeOutside {
         /// The network that asked.
         network: NetworkId,
-        /// The range.
+        /// The requested IP range.
         range: IpNet,
         /// The requested subnet.
         subnet: IpNet,
@@ -199,7 +199,7 @@ pub enum PoolsError {
     /// The text is not a subnet.
     #[error("default address pool {text:?} is not a subnet; write it as 10.0.0.0/8")]
     Invalid {
-        /// The text.
+        /// The text that cannot be parsed as a subnet.
         text: String,
     },
     /// Blocks of this size have no use or do not exist.
@@ -228,9 +228,9 @@ pub enum PoolsError {
     /// Two pools overlap.
     #[error("default address pools {one} and {other} overlap; leave one out")]
     Overlap {
-        /// A pool.
+        /// The first of the overlapping pools.
         one: IpNet,
-        /// Another one.
+        /// The second of the overlapping pools.
         other: IpNet,
     },
 }

@@ -79,7 +79,7 @@ pub struct SubnetRequest {
 /// The allocated subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
-    /// The subnet.
+    /// The subnet's address and prefix length.
     pub net: IpNet,
     /// The part for automatic allocation, if it is not all.
     pub range: Option<IpNet>,

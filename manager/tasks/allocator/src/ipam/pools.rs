@@ -112,7 +112,7 @@ pub(super) struct AddressSpace {
     pub(super) pools: DefaultPools,
     /// For each pool, the indexes of the blocks that overlap an allocated subnet.
     blocks: Vec<RangeSet>,
-    /// By the first address.
+    /// Each allocated subnet and its network, by the subnet's family and first address.
     subnets: BTreeMap<(Family, u128), (IpNet, NetworkId)>,
     /// Index of the pool and number of the last allocated block.
     last_block: Option<(usize, u128)>,

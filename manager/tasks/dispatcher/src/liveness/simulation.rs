@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// One round of the leader, which takes `gap`.
+    /// Simulates one round of the leader, which takes `gap`.
     fn round(&mut self, gap: Duration) {
         self.now += gap;
         // The sweep may run before the calls that waited are read.

@@ -54,13 +54,13 @@ pub(crate) struct StepPlan {
 /// The kind of task that a slot has. Slots become canaries in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Content {
-    /// The new spec.
+    /// The slot has a task of the new spec.
     Canary,
     /// Neither the new nor the stable spec, so it needs a new task anyway.
     Abandoned,
     /// A task of the stable spec that has failed, so a canary costs no running task.
     Failed,
-    /// The stable spec.
+    /// The slot has a task of the stable spec.
     Stable,
 }
 
@@ -68,7 +68,7 @@ enum Content {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     content: Content,
-    /// No task runs there.
+    /// Whether no task runs in the slot.
     is_down: bool,
     slot: Slot,
 }

@@ -129,7 +129,7 @@ impl ServiceMoves {
         ServiceMoves { policy, update: update_wait(tables, service), replicas, running, up, moving }
     }
 
-    /// Whether the task of the slot may begin to move.
+    /// Checks that the slot's task may begin to move. The error says what it has to wait for.
     pub(crate) fn may_begin(&self, slot: Slot) -> Result<(), MoveWait> {
         if let Some(update) = &self.update {
             return Err(update.clone());

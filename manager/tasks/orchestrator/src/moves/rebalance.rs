@@ -41,7 +41,7 @@ pub fn mark(tx: &mut Tx, planned: &PlannedMove) -> Result<(), StoreError> {
     .map(drop)
 }
 
-/// Whether the task is to move for an even distribution.
+/// Returns whether the task is alive and is marked to move for a rebalance.
 pub fn is_rebalanced(task: &Task) -> bool {
     is_alive(task)
         && TaskMove::planned(task).is_some_and(|planned| planned.reason == MoveReason::Rebalance)

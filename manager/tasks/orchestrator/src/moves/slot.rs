@@ -33,7 +33,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The state of a slot's move.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SlotMove<'a> {
-    /// No task of it moves.
+    /// No task of the slot is moving.
     None,
     /// A move is planned for the slot's task.
     Planned(TaskMove),
@@ -93,12 +93,13 @@ impl<'a> SlotMove<'a> {
     }
 }
 
-/// Whether the task was made to replace one that moves, and stays itself.
+/// Returns whether the task was created by a move, and has no move planned itself.
 fn is_new(task: &Task) -> bool {
     TaskMove::made(task).is_some() && TaskMove::planned(task).is_none()
 }
 
-/// Whether the reason for the move still holds.
+/// Returns whether the reason for the move still holds: the node is still draining or unavailable,
+/// or the rebalance was not cancelled. Returns false for a task that must stay on its node.
 fn is_called_for(tables: &Tables, old: &Task, planned: &TaskMove) -> bool {
     if stays_on_node(tables, old) {
         return false;

@@ -33,7 +33,7 @@ pub(crate) struct UpdatePlan {
     pub delay: Duration,
     /// How long a new task must stay up.
     pub monitor: Duration,
-    /// The failure action.
+    /// What the update does when too many of its tasks fail.
     pub action: FailureAction,
     /// The share of the updated slots that may fail.
     pub max_failure_ratio: f32,
@@ -87,7 +87,7 @@ pub(in super::super) fn is_aborted(service: &Service) -> bool {
     })
 }
 
-/// Whether the update waits for the operator.
+/// Returns whether the update or its rollback is paused, and so waits for the operator.
 pub(in super::super) fn is_paused(service: &Service) -> bool {
     matches!(state(service), UpdateState::Paused | UpdateState::RollbackPaused)
 }

@@ -38,7 +38,7 @@ pub(crate) struct NewTask {
 enum Phase {
     /// The slot's update was requested.
     Begun,
-    /// This task has to start.
+    /// The update waits for this new task to start.
     Starting(TaskId),
     /// The update's delay is running.
     Resting,
@@ -48,7 +48,7 @@ enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Watched {
     slot: Slot,
-    /// Since when it runs.
+    /// The time since which the task has been running, or `None` if it has not started.
     running: Option<UnixMicros>,
 }
 
@@ -66,10 +66,10 @@ pub(crate) struct Update {
     /// have run for the monitor time.
     retried: BTreeSet<Slot>,
     in_change: BTreeMap<Slot, Phase>,
-    /// When the delay of each slot ends.
+    /// The slots that wait out the update's delay, each with the time at which it ends.
     resting: BTreeSet<(UnixMicros, Slot)>,
     watched: BTreeMap<TaskId, Watched>,
-    /// When the monitor time of each task ends.
+    /// The tasks that are being monitored, each with the time at which that ends.
     proving: BTreeSet<(UnixMicros, TaskId)>,
     /// All slots that the update moves.
     total: usize,
@@ -254,12 +254,13 @@ impl Update {
         }
     }
 
-    /// Whether this is the update that the service asks for now.
+    /// Returns whether this update still matches the service's spec version and update
+    /// configuration.
     pub(crate) fn leads_to(&self, service: &Service) -> bool {
         self.version == service.spec_version && self.plan == UpdatePlan::of(service)
     }
 
-    /// Whether the task is watched.
+    /// Returns whether the task is one of the new tasks that this update watches for failure.
     pub(crate) fn watches(&self, task: TaskId) -> bool {
         self.watched.contains_key(&task)
     }

@@ -57,7 +57,7 @@ enum Cost {
     Added,
     /// The slot is partly updated.
     InProgress,
-    /// Nothing runs there.
+    /// No task runs in the slot.
     Idle,
     /// A task runs there.
     Running,

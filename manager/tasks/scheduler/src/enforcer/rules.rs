@@ -20,7 +20,8 @@ pub fn is_concerned(task: &Task) -> bool {
     desired.contains(&task.desired_state) && state < i32::from(TaskState::Complete)
 }
 
-/// Whether anything of the node differs that a rule here reads.
+/// Returns whether the node has changed in a field that the rules read: its spec, description, role
+/// or address.
 pub fn reads_differently(old: &Node, new: &Node) -> bool {
     let addr = |node: &Node| node.status.as_ref().map(|status| status.addr.clone());
     old.spec != new.spec

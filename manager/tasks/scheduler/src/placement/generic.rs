@@ -29,7 +29,7 @@ impl Free {
 /// A task asks for more of a kind than is free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// The kind.
+    /// The kind of generic resource.
     pub kind: String,
     /// The amount that is requested.
     pub wanted: i64,
@@ -60,7 +60,7 @@ impl GenericPool {
         wanted.iter().find_map(short)
     }
 
-    /// Whether as much is free as is wanted. Allocates nothing.
+    /// Returns whether the wanted amount of each kind is free. Allocates nothing.
     pub fn has(&self, wanted: &BTreeMap<String, i64>) -> bool {
         let enough = |(kind, &wanted): (&String, &i64)| {
             wanted <= self.kinds.get(kind).map_or(0, Free::count)

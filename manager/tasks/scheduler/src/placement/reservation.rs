@@ -10,7 +10,7 @@ use skep_proto::swarmkit::{Resources, TaskSpec, generic_resource::Resource};
 pub struct Reservation {
     /// Billionths of a CPU.
     pub nano_cpus: i64,
-    /// Bytes.
+    /// The reserved memory, in bytes.
     pub memory_bytes: i64,
     /// The number of each kind of generic resource.
     pub generic: BTreeMap<String, i64>,
@@ -23,7 +23,7 @@ impl Reservation {
         resources.and_then(|r| r.reservations.as_ref()).map_or_else(Reservation::default, asked)
     }
 
-    /// Whether nothing is reserved: then no node lacks it.
+    /// Returns whether nothing is reserved, so that the reservation fits on every node.
     pub fn is_empty(&self) -> bool {
         self.nano_cpus == 0 && self.memory_bytes == 0 && self.generic.is_empty()
     }

@@ -36,11 +36,11 @@ pub struct PlannedMove {
     pub service: ServiceId,
     /// The slot.
     pub slot: u64,
-    /// The task.
+    /// The task to move.
     pub task: TaskId,
-    /// The node.
+    /// The node that the task is on now.
     pub from: NodeId,
-    /// The new node.
+    /// The node that the task should move to.
     pub to: NodeId,
 }
 

@@ -49,7 +49,8 @@ impl Rooms {
         Rooms { state, planned: HashMap::new(), count: 0 }
     }
 
-    /// Whether the node has room for one more.
+    /// Returns whether the node has the free resources and host ports for one more task with these
+    /// requirements.
     pub(super) fn has(&self, needed: &RoomNeeded) -> bool {
         let filters = [Filter::Resources, Filter::HostPorts];
         let node = self.state.nodes().get(needed.node);

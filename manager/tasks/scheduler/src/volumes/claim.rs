@@ -14,7 +14,8 @@ use skep_store::{StoreError, Tables, Tx};
 
 use super::rules::{User, check_node, check_use, writes};
 
-/// Whether the volumes are still available.
+/// Returns whether the task can still use the chosen volumes on this node: each must exist, suit
+/// the node and allow this use beside its other users, and the volume groups must allow the choice.
 pub fn is_possible(
     tables: &Tables,
     task: &Task,

@@ -51,7 +51,8 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// Whether it ends when the volume's other tasks do. These are the greatest obstacles.
+    /// Returns whether the obstacle is the volume's use by other tasks, and so ends when they do.
+    /// These obstacles sort last.
     pub fn is_other_use(&self) -> bool {
         *self >= Obstacle::OtherTask
     }

@@ -54,7 +54,7 @@ impl Scope<'_> {
     }
 }
 
-/// Without names, a request concerns the volumes of all stacks.
+/// Refuses a request that names no volumes, because it would concern the volumes of all stacks.
 fn require_names(volumes: &[String], command: &str) -> Result<(), Refusal> {
     if volumes.is_empty() {
         return Err(Refusal::Denied(format!(

@@ -32,12 +32,12 @@ pub enum Need {
     Somewhere(Permission),
     /// The caller needs the permission in all stacks.
     Everywhere(Permission),
-    /// No user.
+    /// The method is for nodes. No user may call it.
     Node,
 }
 
 impl Need {
-    /// Whether this user may call the method.
+    /// Checks that the principal may call a method with this need.
     pub fn check(self, principal: &Principal) -> Result<(), Refusal> {
         match self {
             Need::Somewhere(permission) if !principal.may_somewhere(permission) => {
@@ -98,7 +98,7 @@ impl Decoded {
         self.message.downcast_ref()
     }
 
-    /// Whether a user who is no administrator may make it.
+    /// Checks that a user who is not an administrator may make this request.
     pub fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
         (self.check)(&*self.message, scope)
             .unwrap_or_else(|| Err(scope.principal.lacks(Permission::Administer, "")))

@@ -21,7 +21,8 @@ pub(crate) fn stack_of_volume<'n>(tables: &Tables, name: &'n str) -> Option<&'n 
 }
 
 impl Checker<'_> {
-    /// Whether the stack may give this name to an object or a volume.
+    /// Returns whether the stack may give this name to an object or a volume. The name must start
+    /// with the stack's name and `_`, and must not belong to a stack with a longer name.
     pub fn owns_name(&self, name: &str) -> bool {
         name.strip_prefix(self.stack).is_some_and(|rest| rest.starts_with('_'))
             && !self.has_longer_owner(name, &['_'])

@@ -13,7 +13,7 @@ use super::Checker;
 use crate::{Refusal, policy::Exception};
 
 impl Checker<'_> {
-    /// Whether a deployer of the stack could start this task.
+    /// Checks that a deployer of the stack could start this task.
     pub(crate) fn task(&self, task: &Task) -> Result<(), Refusal> {
         let spec = effective_spec(task);
         self.service(Some(&spec), &spec)

@@ -275,8 +275,8 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
     }
 }
 
-/// Returns whether the old or the new version of the service has the label that lists files for its
-/// volumes. If so, the change may make the volumes need other files.
+/// Returns whether the old or the new version of the service has project files in its volumes. If
+/// so, the change may make the volumes need other files.
 fn has_files(change: &Change<Service>) -> bool {
     let mut versions = change.old.iter().chain(&change.new);
     versions.any(|service| files::label(service.task_spec()).is_some())

@@ -45,7 +45,7 @@ pub enum Via {
 pub struct Connection {
     /// The gRPC channel.
     pub channel: Channel,
-    /// The manager.
+    /// Which manager the channel leads to: the one in this process, or a remote one.
     pub via: Via,
 }
 

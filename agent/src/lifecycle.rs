@@ -36,7 +36,7 @@ pub enum Step {
 pub enum Work {
     /// Prepares the task, for example by pulling its image.
     Prepare,
-    /// Starts it.
+    /// Starts the prepared task.
     Start,
     /// Waits until it ends.
     Run,

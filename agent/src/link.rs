@@ -36,9 +36,9 @@ pub type Answer = Arc<dyn Fn(NodeCommand, &str, Channel) -> BoxFuture<'static, (
 pub struct LinkConfig {
     /// Connects to a manager.
     pub dial: Arc<dyn Dial>,
-    /// Each value is sent to all managers.
+    /// The node's current report. Each new value is sent to all managers.
     pub reports: watch::Receiver<NodeReport>,
-    /// Handles their calls.
+    /// Handles the calls that managers make to this node.
     pub answer: Answer,
     /// Seed of the random delays.
     pub seed: u64,

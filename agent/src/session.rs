@@ -87,10 +87,11 @@ impl SessionError {
     }
 }
 
-/// How a session ended without an error.
+/// The result of a session that ended without an error, because the node description changed. The
+/// agent must register again to send the new description.
 #[derive(Debug)]
 pub(crate) struct Redescribe {
-    /// The node description has changed: register again with this session id.
+    /// The ID of the ended session, which the next registration resumes.
     pub session_id: String,
 }
 

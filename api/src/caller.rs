@@ -17,7 +17,7 @@ pub enum CallerKind {
     /// Not authenticated: no certificate, or one that is not accepted here. May only call methods
     /// that are open to everyone.
     Anonymous,
-    /// By the certificate of the connection.
+    /// Authenticated by the client certificate of the TLS connection.
     Certificate,
     /// By another manager of this cluster, which has verified the caller's certificate and
     /// forwarded the call.

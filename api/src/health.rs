@@ -23,7 +23,7 @@ pub const LEARNERS: &str = "skep.v1.RaftLearners";
 pub const USERS: &str = "skep.v1.Users";
 /// Checked by managers of 0.7 before they withdraw an exception.
 pub const WITHDRAWALS: &str = "skep.v1.BlockedSpecs";
-/// The whole manager.
+/// The service name that stands for the whole manager in a health check.
 pub const OVERALL: &str = "";
 /// Checked on the control socket.
 pub const CONTROL_API: &str = "ControlAPI";

@@ -6,11 +6,11 @@ use std::sync::Arc;
 /// This node's identity, from its current certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnIdentity {
-    /// The CN.
+    /// The node ID, which is the common name (CN) of the node's certificate.
     pub node_id: Arc<str>,
     /// The O, which all callers must have too.
     pub cluster_id: Arc<str>,
-    /// The OUs.
+    /// The organizational units (OUs) of the node's certificate, which name its role.
     pub units: Arc<[String]>,
     /// `host:port` of this node: the advertised address, else the listen address, else
     /// `127.0.0.1:0`.

@@ -173,7 +173,7 @@ pub enum EnrollError {
     /// The issued certificate is invalid.
     #[error("the issued certificate cannot be used")]
     Verify(#[from] VerifyError),
-    /// The issued certificate is for another identity or key.
+    /// The issued certificate is for another key, or contains no valid node identity.
     #[error("the issued certificate cannot be used")]
     Security(#[from] SecurityError),
     /// Requesting the unlock key failed.

@@ -21,7 +21,7 @@ pub const CA: &str = "swarm-ca";
 pub enum Role {
     /// Runs tasks.
     Worker,
-    /// Also manages the cluster.
+    /// Manages the cluster, in addition to what a worker does.
     Manager,
 }
 

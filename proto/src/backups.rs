@@ -15,7 +15,7 @@ impl Backup {
         self.id.get(..SHORT_ID_DIGITS).unwrap_or(&self.id)
     }
 
-    /// Whether one run has made both.
+    /// Returns whether the same backup run made this backup and `other`.
     pub fn is_of_same_run(&self, other: &Backup) -> bool {
         self.run() == other.run()
     }
@@ -48,12 +48,13 @@ impl BackupRun {
         self.volumes.iter().map(|volume| volume.name.clone()).collect()
     }
 
-    /// Whether this volume is one of its volumes.
+    /// Returns whether the run includes the volume with this name.
     pub fn concerns(&self, name: &str) -> bool {
         self.volumes.iter().any(|volume| volume.name == name)
     }
 
-    /// Whether its result goes into this status.
+    /// Returns whether the run's result is recorded in `status`. Their kinds must match, and also
+    /// the volume and slot for a volume backup, or the service and slot for a drill.
     pub fn is_for(&self, status: &BackupStatus) -> bool {
         let mut keys = self.volumes.iter().map(|volume| (&volume.name, volume.slot));
         self.kind == status.kind

@@ -40,7 +40,7 @@ impl ContainerOperation {
         }
     }
 
-    /// Whether it is only for the task of `skep run`.
+    /// Returns whether the operation is allowed only on the task of `skep run`: attach and resize.
     pub fn is_for_one_off(self) -> bool {
         matches!(self, Self::Attach | Self::Resize)
     }

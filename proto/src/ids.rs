@@ -58,7 +58,7 @@ impl Id {
         self.bytes.get(..usize::from(self.bytes[ID_MAX_LEN])).unwrap_or_default()
     }
 
-    /// From text that is not longer than an id.
+    /// Builds an ID from text that the caller has checked to be at most `ID_MAX_LEN` bytes long.
     fn of_checked(text: &[u8]) -> Id {
         let mut bytes = [0; SIZE];
         bytes[..text.len()].copy_from_slice(text);

@@ -15,7 +15,8 @@ pub fn delay(task: &Task) -> Option<&str> {
     task.annotations.as_ref()?.labels.get(LEAVING_LABEL).filter(|_| runs).map(String::as_str)
 }
 
-/// Whether the task is leaving.
+/// Returns whether the task is in its drain delay: it is meant to stop, but still runs and has the
+/// leaving label.
 pub fn is_leaving(task: &Task) -> bool {
     delay(task).is_some()
 }

@@ -18,7 +18,7 @@ pub fn local_data(spec: &TaskSpec) -> Vec<String> {
     container.mounts.iter().filter_map(described).collect()
 }
 
-/// Whether the tasks of a service have local data that it needs.
+/// Returns whether the service's tasks mount local data that its labels do not declare disposable.
 pub fn needs_local_data(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(spec_needs_local_data)
 }
@@ -53,7 +53,8 @@ fn described(mount: &Mount) -> Option<String> {
     })
 }
 
-/// Whether the `local` driver keeps no data on the node with this option `type`.
+/// Returns whether a volume of the `local` driver with this `type` option keeps no data on the
+/// node.
 pub fn is_shared_type(kind: &str) -> bool {
     SHARED_TYPES.contains(&kind)
 }

@@ -28,7 +28,8 @@ pub fn question() -> Any {
     pack(QUESTION, &GetNetworkExtraOptions { with_ipam_status: true })
 }
 
-/// Whether a request asks for it. Questions of other kinds are none.
+/// Returns whether a request's `appdata` asks for the status of the subnets. Data of another type
+/// does not.
 pub fn is_asked(appdata: Option<&Any>) -> Result<bool, DecodeError> {
     let options = unpack::<GetNetworkExtraOptions>(QUESTION, appdata)?;
     Ok(options.is_some_and(|options| options.with_ipam_status))

@@ -79,7 +79,7 @@ pub fn partner_id(node: &Node) -> Option<&str> {
     label(node, DAEMON_LABEL).or_else(|| label(node, ENGINE_LABEL))
 }
 
-/// Whether the two nodes name each other.
+/// Returns whether the daemon's node and the engine's node name each other in their pairing labels.
 pub fn is_pair(daemon: &Node, engine: &Node) -> bool {
     label(daemon, ENGINE_LABEL) == Some(&engine.id)
         && label(engine, DAEMON_LABEL) == Some(&daemon.id)
@@ -121,12 +121,12 @@ pub fn is_docker_socket(path: &Path) -> bool {
     ["/var/run/docker.sock", "/run/docker.sock"].iter().any(|socket| path == Path::new(socket))
 }
 
-/// Whether this is a bind mount of that socket.
+/// Returns whether this is a bind mount of the Docker socket at its default path.
 pub fn is_docker_socket_mount(mount: &Mount) -> bool {
     mount.r#type() == Type::Bind && is_docker_socket(Path::new(&mount.source))
 }
 
-/// Whether tasks of this spec mount that socket.
+/// Returns whether tasks of this spec bind-mount the Docker socket at its default path.
 pub fn mounts_docker_socket(spec: &TaskSpec) -> bool {
     spec.container().is_some_and(|container| container.mounts.iter().any(is_docker_socket_mount))
 }

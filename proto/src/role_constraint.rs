@@ -62,7 +62,8 @@ impl Form {
         applies.then(|| format!("{}{operator}{value}", key.replace(key.trim(), to)))
     }
 
-    /// Whether the spec has a role constraint in the other form.
+    /// Returns whether translating to this form would change the spec, because it has a role
+    /// constraint in the other form.
     pub fn changes_task(self, spec: &TaskSpec) -> bool {
         let mut constraints = spec.placement.iter().flat_map(|placement| &placement.constraints);
         constraints.any(|text| self.translate(text).is_some())

@@ -21,7 +21,7 @@ pub enum Permission {
     Operate,
     /// Create, change and remove the objects of a stack, and read their specs whole.
     Deploy,
-    /// Everything.
+    /// Do everything, including all that the other permissions allow.
     Administer,
 }
 
@@ -106,7 +106,8 @@ impl Grant {
         Grant { role: role.into(), stack: stack.to_owned() }
     }
 
-    /// Whether its role has the permission.
+    /// Returns whether the grant's role has the permission. A permission includes the lower ones,
+    /// except that only `Administer` includes `Exec`.
     pub fn has(&self, permission: Permission) -> bool {
         self.role().permission().is_some_and(|granted| match permission {
             Permission::Exec => matches!(granted, Permission::Exec | Permission::Administer),

@@ -33,7 +33,7 @@ impl VolumeOperation {
         self.phase() >= Phase::Done
     }
 
-    /// Whether this volume is one of its volumes.
+    /// Returns whether the operation includes the volume with this name.
     pub fn concerns(&self, name: &str) -> bool {
         self.volumes.iter().any(|volume| volume == name)
     }

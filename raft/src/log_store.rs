@@ -200,9 +200,9 @@ pub enum StorageError {
         "{what} is sealed with key {key}, which is not among the keys given; give the key that was in use when it was written"
     )]
     UnknownKey {
-        /// The object.
+        /// A description of the record that cannot be decrypted.
         what: String,
-        /// The key.
+        /// The ID of the missing key.
         key: KeyId,
     },
     /// The state folder has an unsupported format version.
@@ -242,7 +242,8 @@ pub trait SnapshotStage: Send + Sync {
 /// The durable log of one member.
 ///
 /// Calls block; the node makes them from a dedicated thread. After an error no further call is
-/// made.
+/// made, with two exceptions: an error of `read_snapshot` is not final, and a write that failed
+/// without changing the disk may be retried.
 pub trait LogStore: Send + 'static {
     /// Loads the stored state, or returns `None` if [`create`](Self::create) was never completed.
     /// Called once, before any other method.

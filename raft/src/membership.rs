@@ -94,7 +94,7 @@ pub enum MembershipRuleError {
     NodeMismatch {
         /// The member.
         raft_id: RaftId,
-        /// The node ID.
+        /// The ID of the node that the member runs on.
         expected: String,
         /// The node id in the change.
         found: String,

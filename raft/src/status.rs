@@ -23,7 +23,7 @@ pub enum Role {
 pub enum PeerState {
     /// Searches for the last common entry, one message at a time.
     Probe,
-    /// Streams entries.
+    /// The leader streams entries to the peer without waiting for each acknowledgement.
     Replicate,
     /// Waits for a snapshot to be delivered.
     Snapshot,

@@ -94,7 +94,7 @@ pub enum FleetError {
     Sessions {
         /// Workers with a session.
         registered: usize,
-        /// All workers.
+        /// The total number of simulated workers.
         count: usize,
         /// The timeout.
         limit: Duration,

@@ -29,7 +29,7 @@ pub enum Entrance {
     DockerRemote(IpAddr),
     /// A user's gRPC call on the manager's port.
     Remote(IpAddr),
-    /// The daemon itself.
+    /// The daemon made the call itself, without a client.
     Daemon,
 }
 

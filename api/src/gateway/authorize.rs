@@ -77,7 +77,7 @@ pub enum FormerManagers {
     /// Accept it: this manager may not know yet that the node was promoted again, or the call is
     /// for the raft group, whose membership is more current than the store.
     Admitted,
-    /// Reject it.
+    /// Reject the manager certificate of a demoted node.
     Refused,
 }
 

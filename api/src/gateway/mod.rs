@@ -54,7 +54,7 @@ pub struct GatewayContext {
     pub identity: Arc<dyn IdentitySource>,
     /// The removed and demoted nodes.
     pub blacklist: Arc<dyn Blacklist>,
-    /// The leader.
+    /// Tells which manager is the leader, so that calls can be forwarded to it.
     pub leader: Arc<dyn LeaderRoute>,
     /// Connections to other managers.
     pub pool: ChannelPool,

@@ -68,7 +68,7 @@ impl Link {
         self.acknowledged.fetch_max(ack, Relaxed);
     }
 
-    /// Whether an acknowledgement is missing.
+    /// Returns whether the peer has yet to send an acknowledgement that was requested.
     pub fn is_owed(&self) -> bool {
         self.asked.load(Relaxed) > self.acknowledged.load(Relaxed)
     }

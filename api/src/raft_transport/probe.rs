@@ -62,7 +62,7 @@ pub async fn has_feature(pool: &ChannelPool, addr: &str, name: &str) -> Result<b
 pub enum ManagerKind {
     /// SwarmKit's protocol only, like a Docker Engine.
     Stock,
-    /// Skep's protocol too.
+    /// Both SwarmKit's protocol and Skep's own.
     Skep,
 }
 

@@ -46,9 +46,9 @@ const READ_PREFIXES: &[&str] = &[
 pub struct Route {
     /// The method, with the roles that may call it.
     pub method: &'static Method,
-    /// On the remote listener.
+    /// How the remote listener handles the method.
     pub remote: Exposure,
-    /// On the control socket.
+    /// How the control socket handles the method.
     pub local: Exposure,
     /// Whether the call can be repeated safely.
     pub repeatable: bool,

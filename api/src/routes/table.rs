@@ -18,9 +18,9 @@ const ANY_MANAGER: Listeners = Listeners { remote: Here, local: Here };
 const LEADER: Listeners = Listeners { remote: Leader, local: Leader };
 /// Clients' calls are forwarded to the leader, which gets them on its remote listener.
 const LEADER_FOR_CLIENTS: Listeners = Listeners { remote: Here, local: Leader };
-/// Only for clients of this manager.
+/// Offered only on the control socket, to the clients of this manager.
 const CLIENTS_ONLY: Listeners = Listeners { remote: Absent, local: Here };
-/// Only for other nodes.
+/// Offered only on the remote listener, to other nodes.
 const NODES_ONLY: Listeners = Listeners { remote: Here, local: Absent };
 
 /// One service. Methods are named without their service, and `Get*` matches a prefix.

@@ -106,7 +106,7 @@ pub struct RotationPlan {
 /// A change of the cluster's `RootCA`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RotationStep {
-    /// No change.
+    /// Leaves the cluster's `RootCA` as it is.
     Keep,
     /// Replaces the cluster's `RootCA`: the key was exchanged, or a rotation cancelled.
     Install(StoredRoot),

@@ -13,7 +13,8 @@ use super::{
     time::Time,
 };
 
-/// In each table, the first word is the default.
+/// The API's word for each access scope. In this table and the following ones, the first word is
+/// the default.
 const SCOPES: [(Scope, &str); 2] = [(Scope::SingleNode, "single"), (Scope::MultiNode, "multi")];
 const SHARINGS: [(Sharing, &str); 4] = [
     (Sharing::None, "none"),

@@ -64,7 +64,7 @@ pub fn role(role: NodeRole) -> &'static str {
     }
 }
 
-/// Whether the leader reaches a manager.
+/// Returns the API's word for whether the leader can reach this manager.
 pub fn reachability(node: &Node) -> &'static str {
     use raft_member_status::Reachability;
     match node.manager_status.as_ref().map(|s| s.reachability()).unwrap_or_default() {

@@ -16,7 +16,7 @@ const LISTED_MAX: usize = 64;
 /// The digests that a manifest names. Those of layers depend on their compression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// The configuration.
+    /// The digest of the image configuration.
     pub config: String,
     /// The layers, in the order of the configuration.
     pub layers: Vec<String>,

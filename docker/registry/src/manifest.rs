@@ -18,7 +18,7 @@ pub const OCI_IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Distribution {
-    /// The manifest.
+    /// The descriptor of the image's manifest.
     pub descriptor: Descriptor,
     /// The platforms that the image runs on, if the registry reports any.
     pub platforms: Option<Vec<Platform>>,
@@ -165,7 +165,7 @@ pub fn created_at(body: &[u8]) -> Option<i64> {
 pub struct ImageConfig {
     /// The paths of `VOLUME`.
     pub volumes: BTreeSet<String>,
-    /// `NAME=VALUE`.
+    /// The image's environment variables, each as `NAME=VALUE`.
     pub env: Vec<String>,
     /// The start period of its health check; `None` if it has no check.
     pub start_period: Option<Duration>,

@@ -47,7 +47,7 @@ pub enum BackupError {
     /// A passphrase was given, but the file is not sealed. It may have been replaced.
     #[error("the backup is not sealed; leave --passphrase-file out if that is expected")]
     NotSealed,
-    /// Another passphrase.
+    /// The passphrase is not the one that the backup was encrypted with.
     #[error("wrong passphrase")]
     WrongPassphrase,
     /// The passphrase file has none.

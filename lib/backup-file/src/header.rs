@@ -38,7 +38,8 @@ const KEY_BYTES: usize = 32;
 
 /// Cost of the key derivation: about half a second for each guess on one core.
 pub const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-/// Without a passphrase there is nothing to guess.
+/// Cost of the key derivation for a file without a passphrase. It is minimal, since there is
+/// nothing to guess.
 const ITERATIONS_OPEN: NonZeroU32 = NonZeroU32::new(1).unwrap();
 /// A file that asks for more would keep its reader busy for minutes.
 const ITERATIONS_MAX: u32 = 20_000_000;

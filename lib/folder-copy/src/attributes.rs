@@ -14,7 +14,7 @@ use crate::entry::Attribute;
 
 /// Linux allows no longer value, and no longer list of names.
 const BYTES_MAX: usize = 64 << 10;
-/// Each machine sets its own labels.
+/// The extended attribute that holds a file's SELinux label. Each machine sets its own labels.
 const SELINUX_LABEL: &[u8] = b"security.selinux";
 
 /// The file whose attributes are meant.

@@ -55,7 +55,8 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Each round needs up to a thousandth of the folder's size in `temporary_folder`.
+    /// Creates a sender for the folder `root`. Each round needs up to a thousandth of the folder's
+    /// size in `temporary_folder`.
     pub fn new(root: &Path, temporary_folder: &Path) -> Sender {
         let blocks = Blocks::new(temporary_folder);
         let (sent, devices) = (HashMap::new(), HashMap::new());

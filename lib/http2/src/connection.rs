@@ -145,7 +145,8 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
         }
     }
 
-    /// Whether no call is open, and none can come.
+    /// Returns whether the shutdown is confirmed, so that no new call can arrive, and all calls
+    /// have ended.
     pub fn has_shut_down(&self) -> bool {
         self.shutdown == Shutdown::Confirmed && self.calls.is_empty()
     }

@@ -70,7 +70,8 @@ pub enum Frame<'b> {
     Reset {
         stream: u32,
     },
-    /// No other setting changes what this server sends.
+    /// A SETTINGS frame. Only the initial stream window is kept, because no other setting changes
+    /// what this server sends.
     Settings {
         stream_window: Option<u32>,
     },

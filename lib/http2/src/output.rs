@@ -14,7 +14,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Reading pauses while this much waits: the peer asks for answers, such as with pings, and does
 /// not read them.
 const BYTES_MAX: usize = 2 * RESPONSE_BYTES_MAX;
-/// Enough for all frames of a small response.
+/// The initial capacity of the output buffer. It is enough for all frames of a small response.
 const FIRST_CAPACITY_BYTES: usize = 256;
 
 /// How much data may be sent. A new setting can make it negative.

@@ -25,13 +25,13 @@ pub enum TextError {
     /// Another encoding, such as Latin-1.
     #[error("line {line} is neither UTF-8 nor UTF-16: save the text as UTF-8")]
     Encoding {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
     },
     /// A character that text does not contain.
     #[error("line {line} contains a NUL character: this is not a text file")]
     Binary {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
     },
     /// No line end within the limit for a single line.

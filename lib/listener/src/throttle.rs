@@ -16,7 +16,7 @@ const SOURCES_MAX: usize = 10_000;
 pub struct Throttle {
     burst: u32,
     interval: Duration,
-    /// When each source has its whole burst again.
+    /// For each source, the time at which it may again make a full burst of attempts.
     recovered_at: Mutex<HashMap<Option<IpAddr>, Instant>>,
 }
 
@@ -51,7 +51,9 @@ impl Throttle {
     }
 }
 
-/// One machine usually has a whole /64 of IPv6.
+/// Returns the key under which a source's attempts are counted. IPv6 addresses are grouped by /64,
+/// because one machine usually has a whole one. When the table is full, new sources share the key
+/// `None`.
 fn key(known: &HashMap<Option<IpAddr>, Instant>, source: Option<IpAddr>) -> Option<IpAddr> {
     let key = source.map(|addr| match addr.to_canonical() {
         IpAddr::V6(addr) => Ipv6Addr::from_bits(addr.to_bits() >> 64 << 64).into(),

@@ -22,7 +22,8 @@ const HIDDEN: &str = "***";
 const VARIABLES_MAX: usize = 32;
 /// A session token of AWS has a few kilobytes.
 const VALUE_BYTES_MAX: usize = 16 << 10;
-/// Enough for all CA certificates of a distribution.
+/// The maximum size of a file in the access settings. It is enough for all CA certificates of a
+/// distribution.
 const FILE_BYTES_MAX: usize = 256 << 10;
 
 type Checked = Result<(), InvalidValue>;

@@ -21,7 +21,7 @@ pub const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of commands whose duration grows with the data. Their callers set a limit.
 pub const NO_TIMEOUT: Duration = Duration::MAX;
-/// Enough for a list of 100,000 snapshots.
+/// The maximum size of restic's output. It is enough for a list of 100,000 snapshots.
 const OUTPUT_BYTES_MAX: usize = 128 << 20;
 /// The interval between attempts while another machine of the swarm has a lock.
 const LOCK_INTERVAL: Duration = Duration::from_secs(15);

@@ -264,7 +264,8 @@ fn is_of_same_line(one: &Backup, other: &Backup) -> bool {
     one.swarm == other.swarm && !history::have_diverged(&one.history, &other.history)
 }
 
-/// Whether the swarms of both backups descend from one, by restores or copies.
+/// Returns whether both backups were made by the same original swarm, or by restores or copies of
+/// it.
 pub fn is_of_same_cluster(one: &Backup, other: &Backup) -> bool {
     split(&one.swarm).0 == split(&other.swarm).0
 }

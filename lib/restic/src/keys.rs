@@ -123,7 +123,8 @@ impl Restic {
         parse(&self.run(&Call::new(&["key", "list", "--json"], SHORT_TIMEOUT)).await?)
     }
 
-    /// Each key that restic tries in vain costs half a second.
+    /// Returns the access settings with the ID of the key that the password opens, so that restic
+    /// tries that key first. Each wrong key that it tries costs half a second.
     async fn access_with_key(&self) -> Done<ResticAccess> {
         let key = self.keys().await?.into_iter().find(|key| key.current);
         let key_id = key.ok_or_else(|| unexpected("no current key"))?.id;

@@ -44,7 +44,7 @@ pub struct Restic {
 }
 
 impl Restic {
-    /// Without a cache, every command downloads the metadata that it needs.
+    /// Creates a client without a cache, so every command downloads the metadata that it needs.
     pub fn new(access: ResticAccess) -> Restic {
         Restic { access: Arc::new(access), cache: None }
     }

@@ -23,7 +23,7 @@ use crate::{
 pub const DEAD_AGE: Duration = Duration::from_secs(7 * 60);
 /// restic removes a lock of this age, whoever has made it.
 const EXPIRED_AGE: Duration = Duration::from_secs(30 * 60);
-/// Each lock costs a process.
+/// The maximum number of locks that are read. Reading each one starts a restic process.
 const READ_MAX: usize = 50;
 
 #[derive(Debug, Deserialize)]

@@ -27,11 +27,11 @@ const ID_DIGITS: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Snapshot {
-    /// All 64 digits.
+    /// The full snapshot ID, of 64 hexadecimal digits.
     pub id: String,
     /// The host that was given when it was saved.
     pub hostname: String,
-    /// In the order in which they were given.
+    /// The snapshot's tags, in the order in which they were given when it was saved.
     pub tags: Vec<String>,
 }
 

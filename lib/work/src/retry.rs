@@ -15,7 +15,7 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// Without failures, and due at once.
+    /// Creates a retry schedule with no failures, whose first attempt is due at once.
     pub fn new(policy: Policy) -> Retry {
         Retry { backoff: Backoff::new(policy), due_at: Instant::now() }
     }

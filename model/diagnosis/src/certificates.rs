@@ -46,7 +46,8 @@ pub fn of_node(node: &Node) -> Option<Certificate> {
     chain.into_iter().next()
 }
 
-/// Whether a node should have renewed a certificate with this validity long ago.
+/// Returns whether a certificate is past 90% of its lifetime. Its node should have renewed it long
+/// before.
 pub fn is_overdue(not_before: SystemTime, not_after: SystemTime, now: SystemTime) -> bool {
     let life = not_after.duration_since(not_before).unwrap_or_default();
     let age = now.duration_since(not_before).unwrap_or_default();

@@ -24,7 +24,7 @@ const TIMED_BYTES: usize = 4096;
 /// The space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
+    /// The total size of the file system.
     pub total_bytes: u64,
     /// The space that is available to users other than root.
     pub free_bytes: u64,

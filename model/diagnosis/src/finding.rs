@@ -14,7 +14,7 @@ pub enum Severity {
     Warning,
     /// The check could not run.
     Unchecked,
-    /// Good to know.
+    /// Information for the operator, not a fault.
     Note,
     /// The check found nothing wrong.
     Fine,
@@ -27,7 +27,7 @@ pub struct Finding {
     pub id: Id,
     /// The severity of this finding.
     pub severity: Severity,
-    /// One short line.
+    /// A summary of the finding in one short line.
     pub title: Title,
     /// The description of the finding, in one sentence that can be read without the title.
     pub detail: String,
@@ -121,7 +121,7 @@ impl Finding {
         self
     }
 
-    /// Whether it has to be dealt with.
+    /// Returns whether the finding has the severity `Problem`, so that the operator must act.
     pub fn is_problem(&self) -> bool {
         self.severity == Severity::Problem
     }

@@ -57,7 +57,8 @@ pub fn memory(text: &str) -> DiagnosisMachine {
     }
 }
 
-/// From `some avg10=0.00 avg60=1.25 avg300=0.40 total=12345`, in hundredths of a percent.
+/// Parses the one-minute average (`avg60`) from a line such as `some avg10=0.00 avg60=1.25
+/// avg300=0.40 total=12345`. Returns it in hundredths of a percent.
 fn memory_pressure(text: &str) -> u32 {
     let some = text.lines().find(|line| line.starts_with("some ")).unwrap_or_default();
     let minute = some.split_whitespace().find_map(|field| field.strip_prefix("avg60="));

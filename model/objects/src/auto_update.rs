@@ -24,7 +24,8 @@ pub const WRITTEN_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The schedule that `true` stands for. It is after the default time of backups.
 const DEFAULT_SCHEDULE: &str = "0 4 * * *";
 
-/// Whether the leader asks registries about the services that have no window.
+/// Returns whether the leader checks registries for new images of the services that have no update
+/// window. It does unless a cluster label turns that off.
 pub fn has_checks(tables: &Tables) -> bool {
     let text = cluster::get(tables).and_then(|cluster| cluster::label(cluster, CHECKS_LABEL));
     text.is_none_or(|text| labels::boolean(text) == Ok(true))
@@ -44,7 +45,8 @@ pub fn schedule(spec: &ServiceSpec) -> Option<&str> {
     schedule_in(labels::text(spec, AUTO_UPDATE)?)
 }
 
-/// Whether a new release may migrate data that the service needs.
+/// Returns whether the service needs local data or mounts a cluster volume. A new release may
+/// migrate such data.
 pub fn has_data(spec: &ServiceSpec) -> bool {
     let mut mounts = mounts(spec.task.as_deref()).iter();
     spec_needs_local_data(spec) || mounts.any(|mount| mount.r#type() == Type::Cluster)

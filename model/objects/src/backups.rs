@@ -70,7 +70,7 @@ pub struct BackupPolicy {
 /// The data of one task, sorted by how a policy backs it up. The texts are [`data_names`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// Saved as files.
+    /// The data that is backed up as files.
     pub files: Vec<String>,
     /// Covered by the dump.
     pub dumped: Vec<String>,
@@ -430,7 +430,7 @@ pub(crate) fn parse_targets(text: &str) -> Result<Vec<String>, InvalidValue> {
 /// How many backups are kept. Each count applies independently, as with `restic forget`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The newest backups.
+    /// Keeps this many of the newest backups.
     pub last: u32,
     /// The last one of each of this many hours that have a backup.
     pub hourly: u32,

@@ -49,7 +49,8 @@ pub fn sharing(volume: &Volume) -> Sharing {
     access_mode(volume).map(VolumeAccessMode::sharing).unwrap_or_default()
 }
 
-/// Whether only one node may have it at a time.
+/// Returns whether only one node may use the volume at a time: it has no access mode, its scope is
+/// single-node, or its sharing is `None`.
 pub fn is_single_node(volume: &Volume) -> bool {
     access_mode(volume).is_none_or(|mode| mode.scope() == Scope::SingleNode)
         || sharing(volume) == Sharing::None

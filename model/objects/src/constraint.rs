@@ -92,7 +92,7 @@ enum Subject {
     Arch,
     NodeLabel(String),
     EngineLabel(String),
-    /// No node has it.
+    /// A key that names no property of a node. The constraint then matches no node.
     Unknown,
 }
 
@@ -208,12 +208,12 @@ impl Constraint {
         !matches!(self.subject, Subject::Unknown | Subject::Ip(None))
     }
 
-    /// Whether the constraint tests the role.
+    /// Returns whether the constraint tests `node.role`.
     pub fn is_role(&self) -> bool {
         self.subject == Subject::Role
     }
 
-    /// Whether the constraint tests a label that an operator can set.
+    /// Returns whether the constraint tests `node.labels.*`, which an operator can set.
     pub fn is_node_label(&self) -> bool {
         matches!(self.subject, Subject::NodeLabel(_))
     }
@@ -248,7 +248,7 @@ impl Constraints {
         self.0.iter().all(|constraint| constraint.matches(node))
     }
 
-    /// Each of them, in the order of the spec.
+    /// Iterates over the constraints in the order of the spec.
     pub fn iter(&self) -> impl Iterator<Item = &Constraint> {
         self.0.iter()
     }

@@ -40,7 +40,8 @@ pub fn is_scheduled(service: &Service) -> bool {
         }
 }
 
-/// Whether a scheduled job with this spec ignores its due times.
+/// Returns whether a scheduled job ignores its due times: it is suspended by its label, or it is
+/// neither in a job mode nor enabled by swarm-cronjob's labels.
 pub fn is_suspended(spec: &ServiceSpec) -> bool {
     ServiceSettings::of(spec).cron_suspend.get() == Some(true)
         || !is_job_spec(spec) && !has_cronjob_labels(spec)
@@ -51,7 +52,8 @@ pub fn has_cronjob_labels(spec: &ServiceSpec) -> bool {
     labels::read(spec, CRONJOB_ENABLE, labels::boolean) == Ok(Some(true))
 }
 
-/// Whether the spec is one of swarm-cronjob that can be run as a job.
+/// Returns whether a service written for swarm-cronjob can be run as a job: it has that tool's
+/// enable label, with any value, and the restart condition `none`.
 pub fn is_cronjob(spec: &ServiceSpec) -> bool {
     let restart = || spec.task.as_ref().and_then(|task| task.restart.as_ref());
     labels::text(spec, CRONJOB_ENABLE).is_some()

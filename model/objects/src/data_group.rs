@@ -40,7 +40,7 @@ impl<'s> DataGroup<'s> {
     }
 }
 
-/// Whether the task was made for a member of a group.
+/// Returns whether the task's service had the data group label when the task was created.
 pub fn is_of_member(task: &Task) -> bool {
     task.service_annotations.as_ref().is_some_and(|service| service.labels.contains_key(DATA_GROUP))
 }

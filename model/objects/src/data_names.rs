@@ -30,7 +30,7 @@ pub fn service(name: &str) -> Option<&str> {
     Some(name.split_once(':')?.0)
 }
 
-/// Whether the name is that of a volume.
+/// Returns whether a data name stands for a volume, and not for a service's host path or dump.
 pub fn is_volume(name: &str) -> bool {
     service(name).is_none()
 }
@@ -47,7 +47,7 @@ pub fn contains(name: &str, inner: impl AsRef<Path>) -> bool {
     path(name).is_some_and(|path| inner.as_ref().starts_with(path))
 }
 
-/// Whether the name has one of the three forms.
+/// Returns whether the text is a valid data name: `VOLUME`, `SERVICE:/PATH` or `SERVICE:dump`.
 pub fn is_valid(name: &str) -> bool {
     let is_dump = |(service, rest)| is_valid_name(service) && rest == DUMP;
     is_valid_name(name) || path(name).is_some() || name.split_once(':').is_some_and(is_dump)

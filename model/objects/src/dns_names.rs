@@ -34,7 +34,7 @@ pub fn on_network(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
 /// A name of a stack that a service outside of the stack has too.
 #[derive(Clone, Debug)]
 pub struct Conflict<'t> {
-    /// In lower case.
+    /// The conflicting DNS name, in lower case.
     pub name: String,
     /// The network on which `other` has the name.
     pub network_id: &'t str,

@@ -27,7 +27,8 @@ const OTHER_LOCAL_RANGES: [Ipv4Net; 3] = [
     Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
 ];
 
-/// Whether traffic to this address may cross the Internet.
+/// Returns whether traffic to this address may cross the Internet: it is not private, link-local,
+/// loopback, unspecified or in another local range.
 pub fn is_public(ip: IpAddr) -> bool {
     let is_local = match ip.to_canonical() {
         IpAddr::V4(ip) => {
@@ -57,7 +58,8 @@ pub fn is_default(tables: &Tables) -> bool {
     })
 }
 
-/// Whether a spec has the option.
+/// Returns whether the network spec has the driver option that encrypts overlay traffic, with any
+/// value.
 pub fn is_encrypted(spec: &NetworkSpec) -> bool {
     spec.driver_config.as_ref().is_some_and(|driver| driver.options.contains_key(ENCRYPTED_OPTION))
 }

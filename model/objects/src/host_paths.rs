@@ -13,7 +13,7 @@ use crate::{
     volumes::mounts,
 };
 
-/// No node is asked for these.
+/// Host paths that are assumed to exist on every node, so no node is asked whether it has them.
 const ON_EVERY_NODE: [&str; 17] = [
     "/",
     "/dev",
@@ -115,7 +115,8 @@ pub fn of_spec(spec: &ServiceSpec) -> Vec<HostPath> {
     of_task(spec, spec.task.as_deref())
 }
 
-/// Each path once, in order. It may be created if any mount allows that.
+/// Sorts the paths and merges duplicates. A merged path may be created, or is written, if that
+/// holds for any of its mounts.
 pub fn merged(paths: impl IntoIterator<Item = HostPath>) -> Vec<HostPath> {
     let mut paths = Vec::from_iter(paths);
     paths.sort_by(|one, other| one.path.cmp(&other.path));
@@ -133,7 +134,8 @@ pub fn lacked_path(task: &Task) -> bool {
     task.status.as_ref().is_some_and(|status| status.err.contains(ENGINE_LACKS))
 }
 
-/// Whether the task has shown that its node has its paths.
+/// Returns whether the task proves that its node has its host paths: it is running, has completed,
+/// or has failed for another reason than a missing path.
 pub fn had_paths(task: &Task) -> bool {
     use TaskState::{Complete, Failed, Running};
     matches!(TaskState::try_from(state(task)), Ok(Running | Complete | Failed))

@@ -51,7 +51,8 @@ pub fn stored_users(tables: &Tables, name: &str) -> Result<Vec<String>, InvalidL
     users(data).map_err(|why| invalid(format!("secret {shown}: {why}")))
 }
 
-/// At least one line `NAME:HASH`. Each is safe in a file that Traefik reads as a template.
+/// Parses an htpasswd file into its `NAME:HASH` lines, of which there must be at least one. Each
+/// returned line is safe in a file that Traefik reads as a template.
 pub fn users(data: &[u8]) -> Result<Vec<String>, InvalidValue> {
     const ADVICE: &str = "make each line with 'htpasswd -nB NAME'";
     let text = str::from_utf8(data).map_err(|_| InvalidValue::new("save it as UTF-8"))?;
@@ -84,7 +85,8 @@ fn is_user_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "._-@+ ".contains(c))
 }
 
-/// Whether Traefik can check a password against it.
+/// Returns whether the text is a password hash that Traefik can check: bcrypt with an acceptable
+/// cost, MD5 (`$apr1$` or `$1$`), or `{SHA}`.
 fn is_hash(hash: &str) -> bool {
     let is_encoded = |text: &str| {
         text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./+=".contains(&byte))

@@ -209,7 +209,8 @@ pub fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)>
     )
 }
 
-/// Whether tasks of this spec are proxies.
+/// Returns whether tasks of this spec are HTTPS proxies, which are recognized by a bind mount of
+/// the proxy folder.
 pub fn is_proxy(spec: Option<&TaskSpec>) -> bool {
     mounts(spec).iter().any(|mount| {
         mount.r#type() == Type::Bind && Path::new(&mount.source) == Path::new(PROXY_FOLDER)

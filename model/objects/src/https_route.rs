@@ -69,7 +69,8 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Whether this includes a path of a name. A query may follow the path.
+    /// Returns whether the claim is for the host `name`, and `path` is the claimed path or below
+    /// it. A query may follow the path.
     pub fn covers(&self, name: &str, path: &str) -> bool {
         let rest = path.strip_prefix(&self.path).filter(|_| self.name == name);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))

@@ -30,7 +30,7 @@ impl ImageCleanup {
         text.and_then(|text| text.parse().ok()).unwrap_or(ImageCleanup::Off)
     }
 
-    /// Whether images are to be removed from this disk.
+    /// Returns whether cleanup is on and the disk's usage has reached its threshold.
     pub fn is_due(self, disk: &DiskSpace) -> bool {
         matches!(self, ImageCleanup::From(percent) if used_percent(disk) >= percent)
     }

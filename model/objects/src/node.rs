@@ -59,7 +59,7 @@ pub fn is_down_or_removed(tables: &Tables, node_id: &str) -> bool {
     tables.get_text::<Node>(node_id).is_none_or(|node| is_down(node))
 }
 
-/// Whether the operator wants the node without tasks.
+/// Returns whether the node's availability is `Drain`, so that it is to run no tasks.
 pub fn is_drained(node: &Node) -> bool {
     node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
 }
@@ -100,7 +100,7 @@ pub fn desired_role(node: &Node) -> NodeRole {
     node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role())
 }
 
-/// One node for each machine: all but the paired daemons.
+/// Returns one node for each machine, by leaving out the daemons that are paired with an engine.
 pub fn machines(tables: &Tables) -> impl Iterator<Item = &Node> {
     tables.all::<Node>().map(|node| &**node).filter(|node| !is_paired_daemon(node))
 }

@@ -35,7 +35,7 @@ const NAME_LENGTH_MAX: usize = 63;
 pub enum Purpose {
     /// A step of `pre_start`.
     Step,
-    /// `skep run`.
+    /// A command started with `skep run`.
     Run,
 }
 

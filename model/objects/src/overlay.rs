@@ -22,7 +22,7 @@ const IPSEC_HEADER_BYTES: u32 = 26;
 pub struct Overlay<'t> {
     /// The stored network.
     pub network: &'t Network,
-    /// Sorted by the ID of the node.
+    /// The engines that have set the network up, sorted by node ID.
     pub members: Vec<Member<'t>>,
 }
 

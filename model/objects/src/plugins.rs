@@ -45,7 +45,7 @@ pub fn short(name: &str) -> &str {
     name.strip_suffix(":latest").unwrap_or(name)
 }
 
-/// Whether two names mean one plugin.
+/// Returns whether two plugin names are equal, ignoring the default registry and the tag `latest`.
 pub fn is_same(one: &str, other: &str) -> bool {
     short(one) == short(other)
 }

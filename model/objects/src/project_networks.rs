@@ -27,7 +27,7 @@ pub fn name(number: u32) -> String {
     format!("{PREFIX}{number}")
 }
 
-/// Whether a network with this name is one of them.
+/// Returns whether this is the name of a project network: the reserved prefix followed by a number.
 pub fn is_name(name: &str) -> bool {
     name.strip_prefix(PREFIX).is_some_and(|number| number.parse::<u32>().is_ok())
 }

@@ -72,7 +72,7 @@ pub fn starts_first(spec: &ServiceSpec) -> bool {
     spec.update.is_some_and(|update| update.order() == UpdateOrder::StartFirst)
 }
 
-/// Whether an update or a rollback has not ended. A paused one has not.
+/// Returns whether an update or a rollback has started and not ended. That includes a paused one.
 pub fn is_being_updated(service: &Service) -> bool {
     let phase = UpdatePhase::of(service);
     phase != UpdatePhase::None && !phase.has_ended()

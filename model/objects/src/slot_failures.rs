@@ -49,12 +49,13 @@ pub fn failure_times(task: &Task) -> Vec<SystemTime> {
     times(task, FAILURES_LABEL).collect()
 }
 
-/// Whether a failure at this time is not forgotten yet.
+/// Returns whether a failure at `time` is less than an hour old, and so still counts.
 pub fn is_recent_failure(time: SystemTime, now: SystemTime) -> bool {
     elapsed(time, now) < FORGET_DELAY
 }
 
-/// Since when the slot of a task that does not run yet has tried to start one.
+/// Returns when the task's slot began trying to start a task, or else this task's creation time.
+/// For tasks that are not running yet.
 pub fn starting_since(task: &Task) -> SystemTime {
     times(task, STARTING_SINCE_LABEL).next().unwrap_or_else(|| creation_time(task))
 }

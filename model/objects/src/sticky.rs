@@ -23,7 +23,8 @@ pub fn label(spec: &ServiceSpec) -> Option<bool> {
     settings.sticky.get().or_else(|| settings.backup_mode().map(|_| true))
 }
 
-/// Whether the service is sticky.
+/// Returns whether the service is sticky, which means that each of its slots stays on its node.
+/// `is_sticky_in` has the criteria.
 pub fn is_sticky(tables: &Tables, service: &Service) -> bool {
     let cluster = || cluster::get(tables).map(|cluster| &**cluster);
     service.spec.as_ref().is_some_and(|spec| is_sticky_in(cluster, spec))

@@ -111,7 +111,8 @@ pub fn is_component(text: &str) -> bool {
         && text.split(is_letter).all(is_separator)
 }
 
-/// Whether the node gets the images from the managers. Simulated workers pull nothing.
+/// Returns whether the node can get images from the managers: its engine is paired with a daemon
+/// that serves them. Also true for simulated workers, which pull nothing.
 pub fn can_pull(node: &Node) -> bool {
     has_no_engine(node.description.as_ref())
         || [DAEMON_LABEL, IMAGES_LABEL].iter().all(|key| pairing::label(node, key).is_some())

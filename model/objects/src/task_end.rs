@@ -128,7 +128,8 @@ fn runs_once(spec: &TaskSpec) -> bool {
     spec.restart.iter().any(|policy| policy.condition() == RestartCondition::None)
 }
 
-/// Whether the task is a one-shot of `skep up` that has done its work.
+/// Returns whether the task is a one-shot that has done its work: it has completed, `skep up`
+/// deployed its service, and its restart condition is not `any`.
 pub fn has_finished(task: &Task) -> bool {
     let policy = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
     has_completed(task)
@@ -172,7 +173,8 @@ pub fn has_exited(task: &Task) -> bool {
     ended_by_itself(task) && !was_interrupted(task) && !has_finished(task)
 }
 
-/// Whether the end of the task counts as a failure of its slot.
+/// Returns whether the task's end counts as a failure of its slot. Every exit (see `has_exited`)
+/// does, except a successful one of a job, or one whose run time or restart delay is at least 10 s.
 pub fn has_crashed(task: &Task) -> bool {
     let is_regular_run = || {
         task.job_iteration.is_some()

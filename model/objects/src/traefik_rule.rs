@@ -2,7 +2,8 @@
 
 /// Brackets within brackets in a rule.
 const DEPTH_MAX: usize = 8;
-/// Each `&&` between brackets multiplies them.
+/// The maximum number of alternatives that a rule may expand to. Each `&&` between brackets
+/// multiplies their number.
 const ALTERNATIVES_MAX: usize = 256;
 
 /// One way in which a request can match a rule.

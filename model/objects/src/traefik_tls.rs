@@ -25,11 +25,11 @@ pub struct TlsName {
 #[derive(Default)]
 struct Router<'s> {
     is_tcp: bool,
-    /// By their names in lower case, such as `tls.certresolver`.
+    /// The router's options, keyed by their names in lower case, such as `tls.certresolver`.
     options: BTreeMap<String, &'s str>,
 }
 
-/// Whether the service has a router.
+/// Returns whether the service's labels define a Traefik router.
 pub fn has_routers(spec: &ServiceSpec) -> bool {
     !routers(spec).is_empty()
 }
@@ -95,7 +95,8 @@ impl<'s> Router<'s> {
         !self.is("tls", false) && !self.is("tls.passthrough", true)
     }
 
-    /// One item for each of its entry points that has TLS. TCP routers inherit nothing.
+    /// Returns the certificate resolver, if any, of each of the router's entry points that has TLS.
+    /// TCP routers inherit nothing.
     fn inherited_resolvers<'p>(&self, proxy: &'p TraefikOptions) -> Vec<Option<&'p str>> {
         if self.is_tcp {
             return Vec::new();

@@ -60,7 +60,8 @@ impl UpdatePhase {
         matches!(self, Self::Failed | Self::RollbackFailed)
     }
 
-    /// Whether a canary step starts or holds.
+    /// Returns whether the update is in a canary step: starting the canaries, holding, or awaiting
+    /// promotion.
     pub fn is_canary_step(self) -> bool {
         matches!(self, Self::CanaryStarting | Self::CanaryHolding | Self::AwaitsPromotion)
     }
@@ -71,14 +72,16 @@ impl UpdatePhase {
     }
 }
 
-/// Whether an update of the service can complete although new tasks fail.
+/// Returns whether an update can complete although new tasks fail: its failure action is
+/// `continue`, or its maximum failure ratio is above zero.
 pub fn tolerates_failures(service: &Service) -> bool {
     update_config(service).is_some_and(|config| {
         config.failure_action() == FailureAction::Continue || config.max_failure_ratio > 0.0
     })
 }
 
-/// Whether tasks of an earlier spec may be running.
+/// Returns whether tasks of an earlier spec may be running: an update or rollback has not ended, or
+/// has ended but tolerates failures.
 pub fn may_run_other_spec(service: &Service) -> bool {
     match UpdatePhase::of(service) {
         UpdatePhase::None => false,

@@ -52,7 +52,7 @@ impl Owner {
     }
 }
 
-/// Whether the source of a mount is a group.
+/// Returns whether this is a cluster mount whose source names a volume group instead of one volume.
 pub fn takes_member(mount: &Mount) -> bool {
     mount.r#type() == Type::Cluster && mount.source.starts_with(GROUP_PREFIX)
 }
@@ -63,7 +63,8 @@ pub fn owners(volume: &Volume) -> impl Iterator<Item = &str> {
     keys.filter_map(|key| key.strip_prefix(KEPT_PREFIX))
 }
 
-/// Whether the slot of a task that has a node keeps the volume.
+/// Returns whether the volume's labels reserve it for the task's slot on the task's node. The task
+/// must have a node.
 pub fn is_kept_for(volume: &Volume, task: &Task) -> bool {
     Owner::of(task).is_some_and(|owner| targets(volume, &owner.name_on(&task.node_id)).is_some())
 }

@@ -84,7 +84,8 @@ pub fn mounts(spec: Option<&TaskSpec>) -> &[Mount] {
     spec.and_then(TaskSpec::container).map_or(&[], |container| &container.mounts)
 }
 
-/// Whether each task gets a new, empty volume for this mount.
+/// Returns whether each task gets a new, empty volume for this mount: the volume is anonymous, or
+/// its name is a template with the task's ID or name.
 pub fn is_per_task(mount: &Mount) -> bool {
     mount.r#type() == Type::Volume
         && (mount.source.is_empty()

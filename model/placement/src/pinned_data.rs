@@ -15,7 +15,8 @@ pub const RESTORED_LABEL: &str = "skep.restored-pins";
 pub(crate) const FILL_ADVICE: &str =
     "bring the data back with 'skep volume restore', 'skep volume import' or a restore job";
 
-/// Whether the cluster has [`RESTORED_LABEL`].
+/// Returns whether the cluster was restored from a backup and its pins are not yet marked as
+/// restored, as [`RESTORED_LABEL`] shows.
 pub fn is_just_restored(tables: &Tables) -> bool {
     cluster::get(tables).is_some_and(|cluster| cluster::label(cluster, RESTORED_LABEL).is_some())
 }
@@ -25,17 +26,20 @@ pub fn state(pin: &VolumePin) -> Option<State> {
     pin.data.as_ref().map(PinnedData::state)
 }
 
-/// Whether the node is known to lack the data.
+/// Returns whether the pin's node is known to lack the data: the volume is missing, outdated or has
+/// other files, or the pin was forced onto a node without it.
 pub fn is_wrong(pin: &VolumePin) -> bool {
     matches!(state(pin), Some(State::Missing | State::Old | State::Other | State::Awaited))
 }
 
-/// Whether the node must answer before a task starts.
+/// Returns whether the pin's node must confirm its data before a task starts, as after a move of
+/// the volume or a restore of the swarm.
 pub fn is_unconfirmed(pin: &VolumePin) -> bool {
     matches!(state(pin), Some(State::Raised | State::Restored))
 }
 
-/// Whether the volume may still be new, so that it need not exist.
+/// Returns whether the volume need not exist yet: it has never been seen with data, or was accepted
+/// as empty.
 pub fn may_be_new(pin: &VolumePin) -> bool {
     matches!(state(pin), None | Some(State::AcceptedEmpty))
 }
@@ -67,7 +71,7 @@ pub fn mark(data: &PinnedData) -> DataMark {
     DataMark { id: data.id.clone(), generation: data.generation, is_old: false }
 }
 
-/// Whether the pinned data is a later generation of what has this mark.
+/// Returns whether `mark` belongs to an earlier generation of the pinned data.
 pub fn supersedes(data: &PinnedData, mark: &DataMark) -> bool {
     data.id == mark.id && data.generation > mark.generation
 }
@@ -75,7 +79,7 @@ pub fn supersedes(data: &PinnedData, mark: &DataMark) -> bool {
 /// Why no task may start on a pinned volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Completes "the volume".
+    /// What is wrong, worded to follow "the volume" in a sentence.
     pub cause: String,
     /// The advice for the operator. It ends with the effect of [`Obstacle::accept`].
     pub advice: String,

@@ -68,7 +68,7 @@ pub enum DataWait {
     Locked {
         /// The volume.
         name: String,
-        /// The operation.
+        /// The purpose of the operation that holds the lock, such as `a move to node-2`.
         purpose: String,
     },
     /// The task is of a job that needs its volumes on this node for itself.

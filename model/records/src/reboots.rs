@@ -71,7 +71,7 @@ pub fn round(tables: &Tables) -> Result<RebootRound, ReadError> {
     Ok(crate::get(tables, &[""; 0])?.unwrap_or_else(none))
 }
 
-/// Whether nothing more happens in the round.
+/// Returns whether the reboot round has reached a final phase, successful or not.
 pub fn has_ended(round: &RebootRound) -> bool {
     round.phase() >= Phase::Done
 }

@@ -13,7 +13,7 @@ pub const KEPT_MAX: usize = 50;
 pub trait Run: Typed {
     /// A later run has a higher one.
     fn number(&self) -> u64;
-    /// Whether nothing more happens in it.
+    /// Returns whether the run has reached a final phase, successful or not.
     fn has_ended(&self) -> bool;
 }
 

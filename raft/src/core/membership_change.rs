@@ -60,7 +60,7 @@ struct Change {
 enum Phase {
     /// Waits for the joiner's health check.
     Probing,
-    /// In the log, not applied yet.
+    /// The change is in the log, but not applied yet.
     Proposed { index: u64, term: u64, raft_id: RaftId },
 }
 

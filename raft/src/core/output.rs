@@ -116,11 +116,11 @@ pub enum Event {
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A read barrier.
+    /// The result of a read barrier.
     Read(Result<u64, ReadError>),
-    /// A join.
+    /// The result of adding a member.
     Join(Result<Joined, MembershipError>),
-    /// A removal.
+    /// The result of removing a member.
     Remove(Result<(), MembershipError>),
     /// A transfer of leadership.
     Transfer(Result<RaftId, TransferError>),

@@ -37,9 +37,9 @@ pub enum SimEvent {
     Admitted { place: usize, joined: Joined, incarnation: u32 },
     /// A member starts again.
     Start { place: usize },
-    /// The operator acts.
+    /// The simulated operator takes its next action.
     Operator,
-    /// Clients act.
+    /// The simulated clients take their turn.
     Turn,
     /// A fault is injected.
     Fault,

@@ -19,12 +19,12 @@ pub enum DelayedFault {
     Room(usize),
     /// Members campaign against each other for the vote of this one.
     Contest {
-        /// The voter's place.
+        /// The index of the voter's machine.
         voter: usize,
     },
     /// A voter loses power during an election, and restarts at once.
     Crash {
-        /// The voter's place.
+        /// The index of the voter's machine.
         voter: usize,
         /// The candidate that reached it first.
         first: usize,
@@ -38,7 +38,7 @@ pub enum DelayedFault {
     },
     /// A process stops once more, because its machine is busy.
     Starve {
-        /// The place.
+        /// The index of the busy machine.
         place: usize,
         /// The number of pauses that follow.
         left: u32,

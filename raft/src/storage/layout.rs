@@ -30,7 +30,7 @@ pub const REJOIN: &str = "while other managers run, remove this one from the gro
 /// The state of a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FolderState {
-    /// Empty, except for remains of an incomplete creation.
+    /// The folder holds no log: it is empty, except for any remains of an incomplete creation.
     Nothing,
     /// The folder holds a completely created log.
     Whole,

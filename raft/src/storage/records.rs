@@ -11,7 +11,7 @@ pub struct FrameRecord {
     /// The state after this batch.
     #[prost(message, required, tag = "1")]
     pub state: StateRecord,
-    /// Only in the first frame of a file.
+    /// The header of the log file. Only the first frame of a file has it.
     #[prost(message, optional, tag = "2")]
     pub head: Option<HeadRecord>,
     /// The last entries up to `state.last`, which determines their indexes.

@@ -67,7 +67,8 @@ impl Slot {
 pub struct SealId([u8; NONCE_LEN]);
 
 impl SealId {
-    /// Returns the seal at the end of an encrypted record, or `None` if the record is too short.
+    /// Returns the nonce from the trailer of an encrypted record, or `None` if the record is too
+    /// short.
     pub fn of(sealed: &[u8]) -> Option<Self> {
         let (rest, _) = sealed.split_last_chunk::<KEY_ID_BYTES>()?;
         rest.last_chunk().copied().map(Self)

@@ -41,7 +41,7 @@ const ENDPOINT: u32 = 12;
 pub struct TaskIndexes {
     /// By service and slot; also used for queries by service.
     slot: Index<(Key, u64)>,
-    /// By node; only tasks that are assigned to one.
+    /// Indexes tasks by their node. Unassigned tasks are left out.
     node: Index<Key>,
     /// Finds services by name: the task's own name if it has one, or else the service's.
     name: GroupIndex,

@@ -17,7 +17,8 @@ pub struct Window {
     is_live: bool,
     /// Time of the last change that had one.
     latest: Timestamp,
-    /// Removals since then.
+    /// The removals received since `latest`. They have no time, so they are held back until the
+    /// next change with a time, or the end of the replay.
     removals: Vec<ObjectEvent>,
     is_over: bool,
 }
@@ -36,12 +37,13 @@ impl Window {
         }
     }
 
-    /// Whether changes of the past may still come.
+    /// Returns whether the stream is still replaying changes from before it was opened.
     pub fn is_replay(&self) -> bool {
         !self.is_live
     }
 
-    /// Whether no later change belongs to the window.
+    /// Returns whether a change after `until` has arrived, so that all further ones are outside the
+    /// window.
     pub fn is_over(&self) -> bool {
         self.is_over
     }

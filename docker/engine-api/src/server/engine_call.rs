@@ -36,7 +36,8 @@ pub struct EngineCall {
     pub path: String,
     /// The stack of its container, if any.
     pub stack: String,
-    /// Names, never payloads.
+    /// Names from the request that describe the call's object beyond its path. Never contains
+    /// payloads.
     details: Vec<String>,
 }
 
@@ -73,7 +74,9 @@ struct HostConfig {
     privileged: bool,
 }
 
-/// Whether the audit log has this request. Its path has no version.
+/// Returns whether the request belongs in the audit log: its method may change something, or it
+/// reads a container's files or WebSocket, exports images, or reads `/swarm`. The path must have no
+/// API version prefix.
 pub(super) fn is_audited(request: &Request) -> bool {
     let path: Vec<&str> = request.uri().path().split('/').skip(1).collect();
     let reads_data = matches!(

@@ -37,6 +37,8 @@ pub async fn owner(asked: &NetworkCreate<'_>, engine: Option<&Engine>) -> Result
     Ok(if asked.scope == "swarm" { with_swarm_scope } else { Owner::Engine })
 }
 
+/// Returns whether the requested network driver has local scope.
+///
 /// No endpoint reports the scope of a driver. But engines refuse a local ingress network with every
 /// driver, and the reason differs: a global driver cannot be downgraded, and a local one cannot do
 /// ingress.

@@ -49,7 +49,7 @@ pub fn set(request: &mut Request, path: &str) -> Result<(), InvalidUri> {
     Ok(())
 }
 
-/// Whether two digits follow each `%`.
+/// Returns whether two hexadecimal digits follow each `%` in the path.
 fn has_valid_escapes(path: &str) -> bool {
     path.split('%').skip(1).all(|rest| {
         rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))

@@ -28,7 +28,7 @@ use crate::backend::StoreVersion;
 const BARRIER_INTERVAL: Duration = Duration::from_millis(100);
 /// The store does not have whether a manager is reachable, so answers also expire.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
-/// Enough for the polls of a few thousand tasks.
+/// The maximum size of the cache. It is enough for the polls of a few thousand tasks.
 const BYTES_MAX: usize = 8 << 20;
 
 /// The API version, path and query of a request that can be cached.

@@ -74,7 +74,8 @@ impl StackDeploy {
         Ok(())
     }
 
-    /// Whether this spec comes from the command's file.
+    /// Returns whether a `docker stack deploy` is in progress and the spec's stack label names its
+    /// stack. Such a spec comes from the command's stack file.
     pub(super) fn writes(&self, spec: &ServiceSpec) -> bool {
         let of_spec = labels::text(spec, labels::STACK);
         matches!(&*self.0.lock(), State::Deploying { stack, .. } if of_spec == Some(stack))

@@ -111,7 +111,8 @@ fn append(answer: &mut Value, field: &str, more: impl IntoIterator<Item = Value>
     }
 }
 
-/// No cluster volume is dangling: cleanup scripts remove what that filter lists.
+/// Returns whether a cluster volume passes the filters `name`, `driver`, `dangling` and `label`. It
+/// never counts as dangling, because cleanup scripts remove what that filter lists.
 fn matches(filters: &Filters, volume: &shapes::Volume) -> bool {
     let is_in_name = |pattern: &str| {
         regex_lite::Regex::new(pattern).is_ok_and(|regex| regex.is_match(&volume.name))

@@ -36,7 +36,8 @@ impl CommonFolder {
         self.0 = Some(folder.join(&b'/'));
     }
 
-    /// Whether it is the archive's own root. No further entry changes that.
+    /// Returns whether the entries so far share no folder but the archive's root. Once true, no
+    /// further entry changes that.
     pub fn is_root(&self) -> bool {
         self.0.as_ref().is_some_and(Vec::is_empty)
     }

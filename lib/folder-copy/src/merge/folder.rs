@@ -75,7 +75,8 @@ impl Present {
         Some(data)
     }
 
-    /// Whether the change was made already.
+    /// Returns whether the change was made already: the entry has the change's digest and, if it is
+    /// a file, its execute permission.
     pub fn is_as_in(&self, change: &Change) -> bool {
         let Present::Entry { kind, data, access } = self else { return false };
         if digest(*kind, data) != change.digest {
@@ -88,7 +89,9 @@ impl Present {
         access.is_some_and(|access| (access.mode & EXECUTE == 0) == (change.mode & EXECUTE == 0))
     }
 
-    /// Whether the change replaces only what it may.
+    /// Returns whether the change may replace this entry. The entry must be readable. Unless the
+    /// change is forced, the entry must also have the new digest or an expected one, and a folder
+    /// is not replaced by a file or link.
     pub fn may_get(&self, change: &Change) -> bool {
         // Not even force replaces what cannot be read, and so cannot be put into the store.
         let Present::Entry { kind, data, .. } = self else { return false };

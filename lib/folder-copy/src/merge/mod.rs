@@ -86,7 +86,7 @@ impl std::fmt::Debug for Change {
 /// The changes of one folder.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Merge {
-    /// Each folder comes before its content.
+    /// The changes to apply. Each folder comes before its content.
     #[prost(message, repeated, tag = "1")]
     pub changes: Vec<Change>,
     /// Whether to stop after the comparison.

@@ -32,16 +32,16 @@ pub trait Worker: Send + 'static {
 /// When the next pass is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// At once.
+    /// The next pass runs immediately.
     Now,
-    /// At this time, or at an earlier wake.
+    /// The next pass runs at this time, or earlier if the worker is woken.
     At(Instant),
-    /// At the next wake.
+    /// The next pass runs only when the worker is woken.
     OnChange,
     /// After the backoff. The pass has met an obstacle that it shows to the operator itself, so it
     /// is not recorded as a failure.
     AfterBackoff,
-    /// Never: the worker ends.
+    /// There is no next pass: the worker ends.
     Gone,
 }
 

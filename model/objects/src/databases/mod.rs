@@ -22,7 +22,7 @@ impl Database {
         }
     }
 
-    /// Its image has the data in this folder, or below it.
+    /// Returns the folder in or below which the database's image keeps its data.
     pub fn folder(self) -> &'static str {
         match self {
             Database::Postgres => "/var/lib/postgresql",

@@ -30,7 +30,7 @@ pub enum CpuTarget {
 /// The policy for a scheduled job that becomes due while its previous run has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overlap {
-    /// No run starts for it.
+    /// The run that is due is skipped, and the previous one continues.
     Skip,
     /// The run is stopped, and the next one starts.
     Replace,

@@ -18,7 +18,7 @@ pub struct Setting {
     pub form: ValueForm,
     /// The value that applies without the label; empty if there is none.
     pub default: &'static str,
-    /// When the default applies; empty for always.
+    /// The condition under which `default` applies, as text. Empty if it always applies.
     pub default_when: &'static str,
     /// The option of `skep service create` and `update` that sets the label.
     pub option: Option<CliOption>,

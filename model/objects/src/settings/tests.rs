@@ -128,7 +128,7 @@ fn only_canaries_have_a_default_progress_deadline() {
 }
 
 #[test]
-fn wrong_steps_are_refused() {
+fn invalid_canary_steps_are_refused() {
     for text in ["", "0", "0%", "true", "-1", "1,", "2,1", "50%,50%", "10%,100%", "101%", "0.5"] {
         assert!(parse::steps(text).is_err(), "{text}");
     }

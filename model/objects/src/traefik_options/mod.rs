@@ -109,14 +109,16 @@ impl TraefikOptions {
         })
     }
 
-    /// Whether it also reads the labels of services without `traefik.enable`.
+    /// Returns whether Traefik also reads the labels of services without `traefik.enable`, because
+    /// no `exposedbydefault` option turns that off.
     pub fn reads_all_services(&self) -> bool {
         ["providers.swarm.exposedbydefault", "providers.docker.exposedbydefault"]
             .iter()
             .all(|name| self.get(name).is_none() || self.is_on(name))
     }
 
-    /// Whether it is certain that Traefik does not read Skep's file.
+    /// Returns whether Traefik certainly does not read Skep's file: its options name providers, but
+    /// no file provider.
     pub fn lacks_file_provider(&self) -> bool {
         self.has("providers") && !self.has(FILE_PROVIDER)
     }
@@ -160,7 +162,8 @@ impl TraefikOptions {
         }
     }
 
-    /// Whether the arguments have displaced all entry points or providers of the variables.
+    /// Returns whether the environment variables configure entry points or a swarm or Docker
+    /// provider that Traefik lacks, because it has arguments and so ignores the variables.
     pub fn has_lost_its_routes(&self) -> bool {
         let is_lost = |name: &&str| contains(&self.variables, name) && !self.has(name);
         self.source == Source::Arguments

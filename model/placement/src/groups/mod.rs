@@ -56,12 +56,13 @@ impl Members {
         Members::of(tables, service.spec.as_ref()?)
     }
 
-    /// Their specs. That of a planned member has only its mounts and its placement.
+    /// Returns the specs of the member services. The spec of a planned member has only its mounts
+    /// and its placement.
     pub fn specs(&self) -> &[ServiceSpec] {
         &self.0
     }
 
-    /// Whether one of them has this name.
+    /// Returns whether a member service has this name, ignoring case.
     pub fn contains(&self, service_name: &str) -> bool {
         self.0.iter().any(|spec| spec_name(spec).eq_ignore_ascii_case(service_name))
     }

@@ -148,7 +148,8 @@ fn has_data(task: &Task) -> bool {
     task.spec.as_deref().is_some_and(|spec| !local_data(spec).is_empty())
 }
 
-/// Whether the tasks on the node are not about to be replaced elsewhere.
+/// Returns whether the node exists and is neither lost nor drained, so that its tasks are not about
+/// to be replaced elsewhere.
 fn keeps_tasks(tables: &Tables, node_id: &str) -> bool {
     tables.get_text::<Node>(node_id).is_some_and(|node| !is_lost(node) && !is_drained(node))
 }

@@ -18,7 +18,7 @@ pub enum Split {
     /// The group's data is on several nodes.
     #[error("{cause}; {advice}")]
     Apart {
-        /// Which data is where.
+        /// A text that says which of the group's data is on which node.
         cause: String,
         /// The commands that bring it together.
         advice: String,

@@ -62,7 +62,9 @@ fn locate_task(
     }
 }
 
-/// Whether the task's replacement would get the same node, because of its data.
+/// Returns whether the task's replacement would get the same node because of its data. That holds
+/// if the service is sticky or in a data group, is not global and has a volume pinned there, or has
+/// data on a stopped machine.
 pub fn stays_on_node(tables: &Tables, task: &Task) -> bool {
     let has_pin = || {
         of_task(task).iter().any(|volume| pins::is_pinned_on(tables, &volume.name, &task.node_id))

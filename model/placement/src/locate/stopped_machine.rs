@@ -14,7 +14,8 @@ use skep_proto::{
 use skep_records::reboots::is_stopped;
 use skep_store::{By, Tables};
 
-/// Whether the tasks of the service stay on this node while it is stopped.
+/// Returns whether the service has data and this node's machine is stopped. Its tasks then stay on
+/// the node.
 pub(super) fn keeps(tables: &Tables, service: &Service, node_id: &str) -> bool {
     has_data(service) && is_stopped(tables, node_id)
 }

@@ -33,7 +33,8 @@ pub fn is_on_trial(task: &Task) -> bool {
     Question::Paths.was_skipped(task) && !had_paths(task)
 }
 
-/// Whether the task has a request or an answer, and is not assigned yet.
+/// Returns whether the scheduler holds the task back for a check of its host paths: it is pending
+/// and alive, and has the label of that check, answered or not.
 pub fn is_held(task: &Task) -> bool {
     state(task) == TaskState::Pending as i32
         && is_alive(task)

@@ -32,7 +32,8 @@ pub struct Request {
     pub required: Option<NodeId>,
     /// The node to ask first: the required one, or else the one that the scheduler proposed.
     pub first: Arc<Node>,
-    /// Whether another node may be the one with its data.
+    /// Whether nodes other than `first` may be searched for the task's host paths. True for a task
+    /// that `skep up` deployed and that has no node yet.
     pub looks_elsewhere: bool,
     /// The record of the task's own slot, or those of all slots of its data group.
     pub slots: Vec<StickySlot>,
@@ -70,7 +71,8 @@ impl Request {
         (!request.paths.is_empty()).then_some(request)
     }
 
-    /// Whether the operator has given up what this node has.
+    /// Returns whether this is a former node of one of the slots, whose host paths the operator has
+    /// given up.
     pub fn has_left(&self, host: &Host) -> bool {
         self.slots.iter().any(|slot| slot.left_node_id == host.id)
     }

@@ -44,7 +44,8 @@ pub enum Verdict {
 }
 
 impl Host {
-    /// Whether no other node can be better.
+    /// Returns whether the node has reported data in every host path, so that no other node can be
+    /// better.
     pub fn has_all_data(&self) -> bool {
         matches!(&self.answer, Answer::Has(states) if states.iter().all(|state| *state == Filled))
     }

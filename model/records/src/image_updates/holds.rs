@@ -17,17 +17,18 @@ use crate::ReadResult as _;
 /// Why a new image is not applied automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// The text is about the versions. Not even a request overrides it.
+    /// The new image has another major version, which the text describes. Not even a request
+    /// overrides this hold.
     MajorVersion(String),
     /// The new image has been run, and has failed.
     Tried,
-    /// The service has had it, and the user has gone back.
+    /// The service has run the new image before, and the user has rolled it back.
     RolledBack,
-    /// The service has data, and its tag has moved back.
+    /// The service has data, and its tag now points to an older image.
     Older,
-    /// The service has data, and this tag.
+    /// The service has data, and uses this tag, which names no version.
     Unversioned(String),
-    /// The service has data.
+    /// The service has data that cannot be backed up first, and has not declined backups.
     NoBackup,
     /// This service of the stack has the same image, and no window.
     WithoutWindow(String),
@@ -66,7 +67,8 @@ impl Hold {
         (!has_backups(tables, service) && !is_declined(spec)).then_some(Hold::NoBackup)
     }
 
-    /// Whether a request that names the services applies the image anyway.
+    /// Returns whether an explicit request for the services overrides the hold. It does for every
+    /// reason but a major version change.
     pub fn gives_way(&self) -> bool {
         match self {
             Hold::MajorVersion(_) => false,
@@ -176,7 +178,7 @@ impl<'t> Applications<'t> {
     }
 }
 
-/// Whether the service gets new images by itself.
+/// Returns whether the service has an update window, in which it gets new images automatically.
 pub fn has_window(service: &Service) -> bool {
     service.spec.as_ref().and_then(auto_update::schedule).is_some()
 }

@@ -56,7 +56,7 @@ pub fn updates(tables: &Tables) -> Vec<ImageUpdate> {
     crate::runs::all(tables)
 }
 
-/// Whether nothing more happens in the update.
+/// Returns whether the update has reached a final phase, successful or not.
 pub fn has_ended(update: &ImageUpdate) -> bool {
     update.phase() >= Phase::Done
 }
@@ -223,7 +223,8 @@ pub fn previous_digest(service: &Service) -> &str {
     digest_in(image_of(service.previous_spec.as_ref().and_then(|spec| spec.task.as_deref())))
 }
 
-/// Whether an update can back the service up first.
+/// Returns whether an update can back the service up first: it has a backup policy, and the swarm
+/// has a backup repository.
 pub fn has_backups(tables: &Tables, service: &Service) -> bool {
     backups::policy(tables, service).is_some()
         && crate::keys::<BackupRepository>(tables, &[]).count() > 0

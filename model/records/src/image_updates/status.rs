@@ -30,7 +30,7 @@ pub enum UpdateStatus {
     Due,
     /// Several updates have not applied the new image. This is why the last one has not.
     Missed(String),
-    /// No window applies the new image.
+    /// There is a new image, but update windows do not apply it, for this reason.
     Held(Hold),
 }
 

@@ -17,7 +17,7 @@ pub struct LeaderCompleteness {
     commits: BTreeMap<u64, u64>,
     /// The term of each committed entry.
     terms: BTreeMap<u64, u64>,
-    /// Each leader with its log at its election.
+    /// For each term, its leader and the log that the leader had when it was elected.
     leaders: BTreeMap<u64, (RaftId, LogView)>,
 }
 

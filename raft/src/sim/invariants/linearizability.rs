@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, HashSet};
 pub enum Action {
     /// Wrote this value; `0` is what a key holds before its first write.
     Write(u64),
-    /// Read this value.
+    /// The client read the key and got this value.
     Read(u64),
 }
 

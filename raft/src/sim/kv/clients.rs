@@ -47,7 +47,8 @@ pub struct Kv {
     calm_reads: u32,
     watchers: Arc<AtomicU64>,
     seen: Seen,
-    /// For [`Sabotage::AnswerBeforeCommit`](super::super::Sabotage).
+    /// Whether writes are answered before they commit, for
+    /// [`Sabotage::AnswerBeforeCommit`](super::super::Sabotage).
     answers_early: bool,
 }
 

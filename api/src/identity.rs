@@ -8,7 +8,8 @@ use std::sync::Arc;
 pub struct OwnIdentity {
     /// The node ID, which is the common name (CN) of the node's certificate.
     pub node_id: Arc<str>,
-    /// The O, which all callers must have too.
+    /// The cluster ID, which is the organization (O) of the node's certificate. All callers must
+    /// have the same one.
     pub cluster_id: Arc<str>,
     /// The organizational units (OUs) of the node's certificate, which name its role.
     pub units: Arc<[String]>,

@@ -212,7 +212,7 @@ pub enum StorageError {
     UnknownFormat {
         /// The file.
         what: String,
-        /// The version.
+        /// The format version that the file has.
         found: u32,
         /// The supported version.
         supported: u32,

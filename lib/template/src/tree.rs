@@ -40,9 +40,9 @@ pub struct Block<'t> {
 /// A condition and what it guards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Branch<'t> {
-    /// How the value is used.
+    /// The keyword (`if`, `with` or `range`), which decides how the pipeline's value is used.
     pub keyword: Keyword,
-    /// The value.
+    /// The pipeline whose value is tested or iterated over.
     pub pipeline: Pipeline<'t>,
     /// The nodes that the condition guards, up to the next `else` or `end`.
     pub body: Vec<Node<'t>>,

@@ -113,7 +113,8 @@ struct Record(BTreeMap<Activity, BTreeMap<Source, Series>>);
 struct Series {
     first: Instant,
     last: Instant,
-    /// When the next failure is overdue.
+    /// The time by which the next failure is expected. A series that is known only from the log
+    /// ends if none has come by then.
     overdue_at: Instant,
     count: u64,
     text: String,

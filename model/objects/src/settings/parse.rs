@@ -32,9 +32,9 @@ pub enum CpuTarget {
 pub enum Overlap {
     /// The run that is due is skipped, and the previous one continues.
     Skip,
-    /// The run is stopped, and the next one starts.
+    /// The previous run is stopped, and the one that is due starts.
     Replace,
-    /// The next run starts when this one has ended.
+    /// The run that is due starts when the previous one has ended.
     Queue,
 }
 

@@ -67,7 +67,7 @@ pub struct Invariants {
     pub(super) memberships: membership::Memberships,
     pub(super) margin: quorum_margin::QuorumMargin,
     watches: watches::Watches,
-    /// Acknowledged writes.
+    /// Checks that no acknowledged write is lost.
     pub(super) durability: durability::Durability,
 }
 

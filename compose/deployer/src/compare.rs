@@ -101,7 +101,8 @@ pub fn has_run_once(spec: &ServiceSpec, progress: &Progress) -> bool {
         && progress.completed + progress.running >= progress.wanted
 }
 
-/// Whether a service is working as its spec says.
+/// Returns whether a service works as its spec says: it has converged, or its tasks have run once
+/// and exited with code 0.
 pub fn is_working(swarm: Swarm<'_>, service: &Service) -> bool {
     let progress = swarm.progress(service, Operation::Rollback);
     matches!(progress.convergence, Convergence::Converged { .. })

@@ -165,12 +165,12 @@ impl Controller {
         self.running.as_ref().map(|Running { id: (number, _), .. }| *number)
     }
 
-    /// Whether that deployment waits until its `file_changes` are made.
+    /// Returns whether the running deployment waits until its `file_changes` are made.
     pub fn needs_files(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.needs_files)
     }
 
-    /// Whether the writes of the last step store the failure of that deployment.
+    /// Returns whether the writes of the last step record the running deployment as failed.
     pub fn has_failed(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.has_failed)
     }

@@ -13,7 +13,8 @@ use skep_proto::swarmkit::{Mount, ServiceSpec, mount::Type};
 
 use crate::content::listed;
 
-/// One warning for all addresses that the specs `before` serve, and none of those `after`.
+/// Returns one warning that lists the addresses which the specs `before` serve and the specs
+/// `after` do not. Returns `None` if no address is lost.
 pub fn of_sites<'s>(
     before: impl IntoIterator<Item = &'s ServiceSpec>,
     after: impl IntoIterator<Item = &'s ServiceSpec>,
@@ -31,7 +32,7 @@ pub fn of_sites<'s>(
         .then(|| format!("visitors can no longer reach {} after this change", listed(lost, ", ")))
 }
 
-/// One warning for each named volume that `old` writes to, and `new` does not mount.
+/// Returns a warning for each named volume that `old` writes to and `new` does not mount.
 pub fn of_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let (service, kept) = (spec_name(new), mounts(new.task.as_deref()));
     let mut warnings = Vec::new();

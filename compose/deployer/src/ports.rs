@@ -24,7 +24,7 @@ fn needed(spec: &ServiceSpec) -> impl Iterator<Item = PortConfig> {
     })
 }
 
-/// Whether a service has a port that `spec` needs.
+/// Returns whether `service` holds a published port that conflicts with one that `spec` needs.
 pub fn blocks(service: &Service, spec: &ServiceSpec) -> bool {
     held(service).any(|port| needed(spec).any(|other| conflict(port, &other)))
 }

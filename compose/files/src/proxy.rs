@@ -16,7 +16,7 @@ const ON_MANAGERS: &str = "node.role==manager";
 #[derive(Default)]
 pub struct ProxyFile<'f> {
     pub image: Option<&'f str>,
-    /// Without any, the proxy runs on the managers.
+    /// The proxy's placement constraints. Without any, it runs on the managers.
     pub constraints: &'f [String],
     pub settings: ProxySettings,
     /// The schedule for new images.

@@ -52,7 +52,7 @@ pub enum Operation {
 pub struct Observed<'o> {
     /// `None` if it was removed.
     pub service: Option<&'o Service>,
-    /// All its tasks.
+    /// All tasks of the service.
     pub tasks: Vec<&'o Task>,
     /// Returns the desired number of tasks. Called only if that number depends on the nodes.
     pub desired: &'o dyn Fn() -> u64,

@@ -48,7 +48,7 @@ impl Configs {
         groups
     }
 
-    /// Their content. `None` for a marker, and if a part is missing.
+    /// Joins the content of these configs. Returns `None` for a marker, and if a part is missing.
     pub fn packed(&self) -> Option<Packed> {
         let count = self.0.len();
         let is_whole =
@@ -89,7 +89,7 @@ impl Configs {
     }
 }
 
-/// Whether a config marks or holds a deployment.
+/// Returns whether a config marks or holds a deployment, which its `NUMBER_LABEL` shows.
 pub fn is_copy(payload: &Payload) -> bool {
     payload.labels.contains_key(NUMBER_LABEL)
 }

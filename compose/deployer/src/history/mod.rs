@@ -30,7 +30,8 @@ pub(crate) const FILE_ORIGIN: &str = "file";
 /// The origin of a deployment that only gives services new digests.
 pub const IMAGE_ORIGIN: &str = "image update";
 
-/// Whether the deployment gives services specs that they have had before.
+/// Returns whether the deployment gives services specs that they have had before. That is so unless
+/// it comes from a file or an image update.
 pub fn is_rollback(deployment: &Deployment) -> bool {
     ![FILE_ORIGIN, IMAGE_ORIGIN].contains(&deployment.origin.as_str())
 }
@@ -45,7 +46,7 @@ pub struct Record {
     pub deployment: Deployment,
     /// Whether it is stored as a typed object. If not, it is new or was read from configs.
     pub is_typed: bool,
-    /// The configs.
+    /// The config objects that mark or hold this deployment.
     configs: Vec<StoredPayload>,
     /// Set if the content is not in parts of its own yet.
     unstored: Option<Packed>,
@@ -54,7 +55,7 @@ pub struct Record {
 
 /// The deployments of a stack.
 pub struct History {
-    /// The newest first.
+    /// The deployments, newest first.
     pub records: Vec<Record>,
     /// Deployments of a stack that was removed or cleared by a tool that knows only the configs.
     stale: Vec<Record>,
@@ -92,7 +93,8 @@ pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment
     Ok(deployments)
 }
 
-/// Whether the services of a stack and the markers of its deployments were removed.
+/// Returns whether the stack was removed: its deployments had marker configs, and neither a marker
+/// nor a service of the stack is left.
 pub(crate) fn is_removed(tables: &Tables, stack: &str, deployments: &[Deployment]) -> bool {
     deployments.iter().any(|deployment| deployment.has_copy)
         && deployments.iter().all(|deployment| configs::first(tables, deployment).is_none())
@@ -129,7 +131,8 @@ impl Record {
         }
     }
 
-    /// Whether a controller has yet to finish it.
+    /// Returns whether a controller has yet to finish the deployment: it is stored as a typed
+    /// object, and is queued or running.
     pub fn is_active(&self) -> bool {
         self.is_typed && is_unfinished(&self.deployment)
     }

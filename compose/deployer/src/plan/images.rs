@@ -74,7 +74,8 @@ pub fn plan_images(
     Ok(NewImages { number: queued.number, writes })
 }
 
-/// Whether the service gets the image, or restarts with one that does.
+/// Returns whether an image update deploys this service: it gets the new image, or it works now and
+/// is set to restart with a dependency that gets the image.
 fn is_applied(swarm: Swarm<'_>, update: &ImageUpdate, release: &StackService) -> bool {
     let is_updated = |service: &str| update.services.iter().any(|updated| updated.name == service);
     let service = name(release.spec.as_ref());

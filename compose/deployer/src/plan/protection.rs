@@ -26,7 +26,8 @@ pub fn keep(tables: &Tables, restored: &mut ServiceSpec) {
     }
 }
 
-/// One warning for each change that opens the sites of its service, there or in another service.
+/// Returns a warning for each change that takes the protection from its service's sites, whether
+/// they stay with that service or move to another one.
 pub fn warnings(swarm: Swarm<'_>, all: &[ServiceChange]) -> Vec<String> {
     let named = |change: &ServiceChange| {
         Some(format!("service {}: {}", change.name, warning(swarm, change, all)?))

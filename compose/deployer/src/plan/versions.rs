@@ -134,7 +134,7 @@ impl Stored {
 }
 
 impl Version {
-    /// Whether a new object is created.
+    /// Returns whether this version needs a new object, either the first one or a replacement.
     pub fn is_new(&self) -> bool {
         matches!(self.action, ChangeAction::Create | ChangeAction::Replace)
     }

@@ -58,7 +58,8 @@ fn restarts_for_safety(changes: &[ServiceChange]) -> Vec<String> {
     given.map(|(names, how)| format!("restarting {} {how}", listed(names, ", "))).collect()
 }
 
-/// Each warning about a spec once, with all services that it concerns.
+/// Returns the warnings about the new specs. Each appears once, and names all services that it
+/// concerns.
 fn of_specs(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> impl Iterator<Item = String> {
     let mut all: Vec<(String, Vec<String>)> = Vec::new();
     for change in changes {
@@ -97,8 +98,8 @@ fn losses_of_service(change: &ServiceChange) -> Vec<String> {
     }
 }
 
-/// One warning for all services with local data that get new tasks, which may run on any of several
-/// nodes.
+/// Returns one warning that names the services with local data whose new tasks may run on any of
+/// several nodes.
 fn local_data(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<String> {
     let may_move = |change: &&ServiceChange| {
         let old = change.old.as_ref().and_then(|old| old.task.as_ref());
@@ -115,7 +116,8 @@ fn local_data(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<Stri
     })
 }
 
-/// One warning for all volumes whose services may get different nodes.
+/// Returns one warning that names the shared volumes whose services may be placed on different
+/// nodes.
 fn split_volumes(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<String> {
     let specs = changes.iter().flat_map(|change| &change.new);
     let names: BTreeSet<String> = specs.flat_map(|spec| data.split_volumes(spec)).collect();

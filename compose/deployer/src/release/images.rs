@@ -58,7 +58,7 @@ pub(super) fn kept_update(
     })
 }
 
-/// Whether `new` is a digest of the tag that `old` has.
+/// Returns whether `new` is pinned to a digest, and has the same repository and tag as `old`.
 fn is_of_same_tag(old: &str, new: &str) -> bool {
     let (Some(old), Some(new)) = (ImageReference::parse(old), ImageReference::parse(new)) else {
         return false;
@@ -216,7 +216,7 @@ impl Releases<'_> {
         first_use.map(|time| backups_before(self.tables, services, time)).unwrap_or_default()
     }
 
-    /// Whether the history has the image `one` before `other`.
+    /// Returns whether the image `one` appears earlier than `other` in the service's history.
     fn is_first_of(&self, service: &str, one: &str, other: &str) -> bool {
         let oldest_first = self.recorded(service).iter().rev();
         let mut images = oldest_first.flat_map(|recorded| {

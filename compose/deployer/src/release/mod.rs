@@ -47,7 +47,7 @@ pub(crate) struct Releases<'h> {
     tables: &'h Tables,
     stack: &'h str,
     history: &'h History,
-    /// By the name of the service, the newest first.
+    /// The recorded releases of each service, newest first, by service name. Built on first use.
     by_service: OnceCell<HashMap<&'h str, Vec<Recorded<'h>>>>,
 }
 
@@ -110,7 +110,8 @@ impl<'h> Releases<'h> {
         services.into_iter().map(|service| self.of_service(service)).collect()
     }
 
-    /// Whether the services have the releases of this deployment.
+    /// Returns whether the current releases of the services are the ones that this deployment
+    /// recorded.
     pub fn are_those_of(&self, record: &Record) -> bool {
         record
             .content(self.tables)

@@ -111,12 +111,13 @@ impl Item {
         name(Some(&self.spec))
     }
 
-    /// Whether its tasks are to complete.
+    /// Returns whether the service's tasks must run to completion: it is a job, or `must_complete`
+    /// is set.
     pub fn is_job(&self) -> bool {
         self.must_complete || is_job_spec(&self.spec)
     }
 
-    /// Whether it was applied, and has neither converged nor failed.
+    /// Returns whether the service's change was applied, and has neither converged nor failed.
     pub fn is_underway(&self) -> bool {
         self.applied.is_some() && self.state == State::Pending
     }
@@ -243,7 +244,9 @@ impl Item {
         self.is_underway() && self.troubled_since.is_some_and(|since| now - since >= duration)
     }
 
-    /// Whether it is far enough for a service that depends on it.
+    /// Returns whether a service with this `dependency` on this one may be deployed now. It may
+    /// once this service has converged or has met the dependency's condition, or if it has failed
+    /// and the dependency is optional.
     pub fn has_reached(&self, dependency: &Dependency) -> bool {
         match (&self.state, &self.progress) {
             (State::Converged, _) => true,

@@ -49,7 +49,7 @@ const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A deployment that is running.
 pub struct Rollout {
-    /// Each after those that it depends on.
+    /// The services to roll out, each after those that it depends on.
     items: Vec<Item>,
     /// The services that it removes.
     pruned: Vec<Arc<Service>>,
@@ -58,7 +58,7 @@ pub struct Rollout {
     steps: Steps,
     submitted_at: SystemTime,
     progress_at: Instant,
-    /// Why a write was refused.
+    /// The reason why a write was refused. If it is set, the rollout ends at its next step.
     refusal: Option<String>,
 }
 
@@ -136,7 +136,7 @@ impl Rollout {
         self.refusal = Some(why);
     }
 
-    /// Whether it ends at its next step.
+    /// Returns whether a write was refused, so that the rollout ends at its next step.
     pub fn is_refused(&self) -> bool {
         self.refusal.is_some()
     }
@@ -250,7 +250,9 @@ impl Rollout {
         })
     }
 
-    /// Whether it is stuck or holds, so that a later deployment ends it.
+    /// Returns whether a later deployment may end this rollout: a service has been failing or
+    /// unschedulable for `TROUBLE_TIMEOUT` or waits for the promotion of its canaries, and no job
+    /// is at work.
     pub fn is_replaceable(&self, now: Instant) -> bool {
         self.items.iter().any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT) || item.is_holding())
             && !self.items.iter().any(Item::is_working_job)

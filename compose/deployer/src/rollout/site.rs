@@ -22,7 +22,8 @@ pub struct SiteWatch {
     since: Option<Instant>,
 }
 
-/// Whether a site was checked, and had no failure.
+/// Returns whether a site is being checked and has no confirmed failure. A site that has not
+/// answered yet counts as working.
 pub fn works(state: &SiteState) -> bool {
     matches!(state, SiteState::Answers | SiteState::Pending)
 }

@@ -9,7 +9,7 @@ use crate::{
     tree::{Node, Value},
 };
 
-/// Matches any name.
+/// The wildcard that matches any name.
 const ANY: &str = "*";
 /// The prefix of extension fields, which are ignored.
 const EXTENSION: &str = "x-";

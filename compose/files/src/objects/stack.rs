@@ -18,7 +18,7 @@ pub struct Stack<'s> {
     pub name: &'s str,
     /// Whether the files have the meaning that `docker compose` gives them.
     pub is_compose: bool,
-    /// The merged files.
+    /// The root of the document that results from merging the files.
     pub root: &'s Entry<'s>,
     pub variables: &'s Variables,
     pub file_system: &'s FileSystem,

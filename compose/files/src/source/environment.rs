@@ -23,7 +23,7 @@ use crate::{
 /// The values of a service that depend on variables and other files.
 #[derive(Clone, Default)]
 pub struct Resolved {
-    /// Sorted `NAME=VALUE`, or `NAME` if it has no value.
+    /// The environment variables, sorted. Each is `NAME=VALUE`, or `NAME` if it has no value.
     pub env: Vec<String>,
     /// The labels from `label_file`.
     pub labels: Values,

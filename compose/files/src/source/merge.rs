@@ -20,7 +20,7 @@ enum Rule {
     Pairs,
     /// A mapping, or a list of its keys.
     Keys,
-    /// Like `Keys`, and a listed key resets its condition.
+    /// Merged like `Keys`, except that a key in list form resets the condition of that dependency.
     Dependencies,
     /// A mapping, or its `context` alone.
     Build,

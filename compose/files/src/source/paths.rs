@@ -126,7 +126,8 @@ fn section<'t>(tree: &'t Node, name: &str) -> impl Iterator<Item = Entry<'t>> + 
     entries.into_iter().flatten().map(|(_, entry)| entry)
 }
 
-/// Whether the source of a bind mount starts at the folder of its file.
+/// Returns whether the source of a bind mount is relative to the folder of its Compose file: it is
+/// not empty, not absolute, not a Windows path, and does not start with `~`.
 pub fn is_relative(source: &str) -> bool {
     !source.is_empty() && !source.starts_with(['/', '\\', '~']) && !is_windows_path(source)
 }

@@ -9,7 +9,7 @@ use crate::{
     tree::{Map, Node, Value},
 };
 
-/// Activates all profiles.
+/// The profile name that activates all profiles.
 const ALL: &str = "*";
 
 /// The result of applying the active profiles to a project.

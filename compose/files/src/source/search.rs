@@ -37,7 +37,7 @@ pub const WORKING_FOLDER_VARIABLE: &str = "PWD";
 /// The command-line options that locate and name a project.
 #[derive(Clone, Default)]
 pub struct Search {
-    /// Without files, they are searched for.
+    /// The files to read, and how to read them. If it names no files, they are searched for.
     pub source: Source,
     /// The name that the user has given.
     pub name: Option<String>,
@@ -176,7 +176,7 @@ fn host_paths(tree: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<PathBuf
 
 struct Found {
     files: Vec<PathBuf>,
-    /// Absolute.
+    /// The absolute path of the project's folder.
     folder: PathBuf,
     name: String,
     has_name_of_folder: bool,

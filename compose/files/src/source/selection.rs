@@ -14,7 +14,7 @@ const NEEDING_FIELDS: [&str; 3] = ["depends_on", "links", "volumes_from"];
 /// A part of a project. The other services are left out, like those of an inactive profile.
 #[derive(Clone, Default)]
 pub struct Selection {
-    /// Their keys; empty for the whole project.
+    /// The keys of the selected services. Empty selects the whole project.
     pub services: Vec<String>,
     /// Whether the services that they need are left out too.
     pub without_dependencies: bool,

@@ -22,7 +22,7 @@ pub enum ValueSource {
     File(PathBuf),
     /// An env file of an included project.
     IncludedFile(PathBuf),
-    /// The swarm.
+    /// The variables that are stored in the swarm.
     Stored,
 }
 

@@ -133,7 +133,8 @@ impl Service<'_> {
         mounts(self.context.translated(self.name).and_then(|spec| spec.task.as_deref()))
     }
 
-    /// Whether the service has had a volume at this target.
+    /// Returns whether the service has had a volume at this target: the volume has data, or the
+    /// running service mounts it.
     fn has_volume_at(&self, target: &str) -> bool {
         let volume = self.volume(target);
         self.has_data(&volume) || self.running_mounts().iter().any(|mount| mount.source == volume)

@@ -60,7 +60,8 @@ impl<'t> Draft<'t> {
         &mut self.spec.annotations.get_or_insert_default().labels
     }
 
-    /// Whether it has at most one task, apart from updates.
+    /// Returns whether the service has at most one task, apart from updates: at most one replica
+    /// and no autoscaling, or a replicated job with at most one completion.
     pub fn is_single(&self) -> bool {
         match self.spec.mode {
             Some(Mode::Replicated(mode)) => {

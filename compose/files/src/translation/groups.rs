@@ -301,7 +301,8 @@ fn is_global(draft: &Draft) -> bool {
     matches!(draft.spec.mode, Some(Mode::Global(_) | Mode::GlobalJob(_)))
 }
 
-/// Whether the file asks for tasks on several nodes.
+/// Returns whether the file asks for tasks on several nodes: the service is global, or has more
+/// replicas than it allows on one node.
 fn is_spread(draft: &Draft) -> bool {
     let per_node = draft.task.placement.as_ref().map_or(0, |placement| placement.max_replicas);
     is_global(draft)

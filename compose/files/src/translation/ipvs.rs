@@ -114,7 +114,10 @@ fn asks_for_ipvs(
     !requests.is_empty()
 }
 
-/// Whether a service whose file leaves the modes open is deployed without IPVS.
+/// Returns whether a service whose file sets no endpoint and port modes is deployed without IPVS. A
+/// service that avoids IPVS keeps doing so, and a new one does if any node lacks IPVS. One that
+/// runs with IPVS changes only if all nodes lack it, and the change is needed or the service
+/// restarts anyway.
 fn must_avoid_ipvs(draft: &Draft, is_needed: bool, context: &Context, report: &mut Report) -> bool {
     let uses_ipvs = |spec: &ServiceSpec| has_virtual_ip(spec) || spec_needs_ingress(spec);
     if !uses_ipvs(&draft.spec) {

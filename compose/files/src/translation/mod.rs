@@ -67,7 +67,7 @@ use crate::{
 pub struct ComposeProject {
     pub(crate) project: Project,
     pub(crate) name: String,
-    /// This and the following paths are absolute.
+    /// The project's folder. This path and those in the following fields are absolute.
     pub(crate) folder: PathBuf,
     pub(crate) working_folder: PathBuf,
     /// The sources of bind mounts that belong to the project, and not to a node.

@@ -20,7 +20,7 @@ pub type EarlierMount = project_record::Mount;
 pub type PathsOfVolumes = BTreeMap<(String, String), String>;
 
 pub struct Earlier {
-    /// By service.
+    /// The mounts that each service had, by service name.
     mounts: BTreeMap<String, Vec<EarlierMount>>,
     /// The services of the file, and those of its other profiles.
     active: BTreeSet<String>,

@@ -33,9 +33,9 @@ pub struct Node {
 pub enum Tag {
     #[default]
     Merge,
-    /// `!reset` removes it.
+    /// `!reset` removes the earlier file's node.
     Reset,
-    /// `!override` replaces it as a whole.
+    /// `!override` replaces the earlier file's node as a whole.
     Replace,
 }
 

@@ -83,7 +83,8 @@ impl Choices {
         Some((if self.has("keep", named) { Side::Swarm } else { Side::Checkout }, named))
     }
 
-    /// Whether `--replace` is the choice for this path.
+    /// Returns whether `--replace` applies to this path. Of the path and the folders above it, the
+    /// nearest that `--keep` or `--replace` names decides.
     pub fn replaces(&self, path: &Path) -> bool {
         matches!(self.above(path), Some((Side::Checkout, _)))
     }

@@ -100,14 +100,16 @@ pub fn is_unlisted(file: &VolumeFile) -> bool {
     matches!(file.kind(), Kind::Database | Kind::Large)
 }
 
-/// Whether it is neither a folder nor an empty file.
+/// Returns whether the entry has content, which a folder and an empty file do not.
 pub fn has_content(file: &VolumeFile) -> bool {
     file.kind() != Kind::Folder
         && !file.digest.is_empty()
         && file.digest != digest(merge::Kind::File, &[])
 }
 
-/// Whether the checkout has what it had when `old` was recorded.
+/// Returns whether the checkout's file is the same as when `old` was recorded, by digest and
+/// executable bit. If a version of the file was declined then, only the digest of that version is
+/// compared.
 fn is_unchanged(old: &VolumeFile, new: &VolumeFile) -> bool {
     if !old.declined_digest.is_empty() {
         return old.declined_digest == new.digest;

@@ -29,7 +29,8 @@ const EMPTY_TEMPLATE: &str = "{{/* an empty file */}}";
 pub struct Payloads {
     /// By whether the object is a secret, and its name.
     contents: BTreeMap<(bool, String), Bytes>,
-    /// By the index of the service.
+    /// The number of files and empty folders that each service mounts so far, by the service's
+    /// index.
     counts: HashMap<usize, usize>,
 }
 

@@ -87,12 +87,15 @@ pub fn is_part_of_database(path: &Path) -> bool {
         || is_database(&File { name, data, ..File::default() })
 }
 
-/// Whether a folder of this machine is a database.
+/// Returns whether a local folder holds a database, judging by whether it has one of
+/// `DATABASE_FILES`.
 pub fn is_database_folder(folder: &Path) -> bool {
     DATABASE_FILES.iter().any(|name| folder.join(name).is_file())
 }
 
-/// Whether applications usually write there.
+/// Guesses from its paths whether an application writes to a bind mount. It does if the target is
+/// below one of `WRITTEN_PLACES`, or if a folder has a name from `WRITTEN_FOLDERS`. Targets in
+/// `*.d` folders and in `/etc` count as not written, except for `/etc/letsencrypt`.
 pub fn is_written_place(source: &Path, target: &Path) -> bool {
     let names = || target.iter().filter_map(|name| name.to_str());
     let is_written = |name: &str| WRITTEN_FOLDERS.contains(&name);
@@ -125,7 +128,8 @@ fn is_binary(file: &File) -> bool {
     file.data.contains(&0)
 }
 
-/// Whether a file of `source` is sent as a secret.
+/// Returns whether a file of `source` is sent as a secret: it was one before, or it is not empty
+/// and looks like a key.
 pub fn is_secret(source: &Path, file: &File) -> bool {
     file.was_secret || !file.data.is_empty() && is_key(source, file)
 }
@@ -143,7 +147,8 @@ fn is_key(source: &Path, file: &File) -> bool {
         || KEY_MARKS.iter().any(has)
 }
 
-/// Whether an editor, a file manager or an interpreter has left this file.
+/// Returns whether the file's name shows that an editor, a file manager or an interpreter left it
+/// behind: it ends in `~`, is `Thumbs.db`, or has one of `JUNK_EXTENSIONS`.
 pub fn is_junk(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.ends_with('~')
@@ -158,7 +163,7 @@ pub fn is_file_name(path: &Path) -> bool {
     has_extension || path.ends_with(".env") || path.to_string_lossy().ends_with("file")
 }
 
-/// In lower case. That of `.env` is `env`.
+/// Returns the extension of a file name in lower case. That of `.env` is `env`.
 fn extension(name: &str) -> String {
     name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase()).unwrap_or_default()
 }

@@ -56,7 +56,8 @@ impl<'b> Binds<'b, '_> {
         }
     }
 
-    /// Whether a volume belongs to a path with another name.
+    /// Returns whether the volume exists and belongs to a renamed path, by an earlier deployment or
+    /// by this one.
     pub fn is_taken(&self, volume: &str) -> bool {
         let now = self.sources.values().filter_map(|source| source.renamed.as_ref());
         let mut all = self.context.record.renamed.values().chain(now);
@@ -122,7 +123,8 @@ impl<'b> Binds<'b, '_> {
         is_code && is_like_it && is_at(old, bind) && list.paths.contains_key(&old.subpath)
     }
 
-    /// Whether no service of the file still has the data of this mount.
+    /// Returns whether no service of the file, active or not, still mounts the data of this earlier
+    /// mount.
     fn is_unused(&self, old: &EarlierMount, drafts: &[Draft]) -> bool {
         let mut inactive =
             self.earlier.of_listed().filter(|it| self.earlier.is_inactive(&it.service));

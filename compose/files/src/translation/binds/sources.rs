@@ -66,7 +66,8 @@ impl Source<'_> {
 }
 
 impl Bind<'_> {
-    /// Whether the service sees this path below the source.
+    /// Returns whether the service sees this path below the source, which it does unless another
+    /// mount covers the path.
     pub fn shows(&self, below: &Path) -> bool {
         !self.covered.iter().any(|covered| below.starts_with(covered))
     }

@@ -175,7 +175,8 @@ impl Current {
     }
 }
 
-/// Whether a variable says where the project is, or how the client reads it.
+/// Returns whether a variable only says where the project is or how the client reads it: the home
+/// folder, the working folder, or a `COMPOSE_*` variable.
 fn is_of_client(name: &str) -> bool {
     [HOME_VARIABLE, WORKING_FOLDER_VARIABLE].contains(&name) || name.starts_with("COMPOSE_")
 }

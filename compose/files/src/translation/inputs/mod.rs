@@ -196,7 +196,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Whether whoever deploys now has deployed this value too.
+    /// Returns whether the current checkout is among those that have deployed this value.
     fn is_own(&self, input: &ProjectInput) -> bool {
         input.origins.contains(&self.context.checkout.origin)
     }

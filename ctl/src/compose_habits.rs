@@ -72,7 +72,8 @@ pub fn respelled(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
-/// In Compose, `-d --wait` means what `skep up` does by itself.
+/// Translates Compose's options for waiting. Removes a `--wait` without a duration, together with
+/// `-d`, because `skep up` waits by default. Turns `--wait-timeout N` into `--wait Ns`.
 fn respell_wait(words: &mut Vec<OsString>) {
     let has_duration = |at: usize| {
         words

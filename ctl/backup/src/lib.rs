@@ -65,7 +65,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it changes the state of the daemon.
+    /// Returns whether the command replaces the daemon's state. Only a restore of the whole swarm
+    /// does.
     pub fn is_about_state(&self) -> bool {
         matches!(self, Command::Restore(restore) if restore.is_whole())
     }

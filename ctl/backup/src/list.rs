@@ -35,7 +35,8 @@ pub struct List {
 }
 
 impl List {
-    /// Whether it reads a repository itself, and so needs no daemon.
+    /// Returns whether `--repository` is given. The command then reads that repository itself, and
+    /// needs no daemon.
     pub fn is_direct(&self) -> bool {
         self.repository.is_some()
     }

@@ -32,7 +32,7 @@ use crate::{
 
 /// Options of a restore of single objects.
 pub struct Options {
-    /// The objects.
+    /// The objects to restore.
     pub wanted: Vec<Selector>,
     /// Whether to also restore missing objects that the services refer to.
     pub with_missing: bool,

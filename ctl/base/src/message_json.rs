@@ -11,7 +11,7 @@ use serde_json::{Map, Value as Json};
 /// Credentials: they stay out of every file and every output.
 const SECRET_FIELDS: &[&str] = &["registry_auth", "signing_ca_key"];
 
-/// All messages.
+/// The protobuf descriptors of all API messages.
 pub static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(skep_proto::DESCRIPTOR_SET).expect("the build made the descriptors")
 });

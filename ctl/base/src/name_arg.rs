@@ -52,16 +52,16 @@ impl NameArg {
     pub const SERVICE: NameArg = NameArg { kind: Some(Kind::Service), ..NameArg::OF_GROUP };
     pub const SERVICE_OR_TASK: NameArg =
         NameArg { kind: Some(Kind::ServiceOrTask), ..NameArg::OF_GROUP };
-    /// `SERVICE=REPLICAS`.
+    /// An argument of the form `SERVICE=REPLICAS`.
     pub const SERVICE_TO_SCALE: NameArg =
         NameArg { kind: Some(Kind::Service), end: "=", ..NameArg::OF_GROUP };
-    /// `NAME` or `name=NAME,…`.
+    /// An argument that names a network, as `NAME` or `name=NAME,…`.
     pub const NETWORK: NameArg =
         NameArg { kind: Some(Kind::Network), keys: &["name="], ..NameArg::OF_GROUP };
-    /// `NAME` or `source=NAME,…`.
+    /// An argument that names a secret, as `NAME` or `source=NAME,…`.
     pub const SECRET: NameArg =
         NameArg { kind: Some(Kind::Secret), keys: SOURCE, ..NameArg::OF_GROUP };
-    /// `NAME` or `source=NAME,…`.
+    /// An argument that names a config, as `NAME` or `source=NAME,…`.
     pub const CONFIG: NameArg =
         NameArg { kind: Some(Kind::Config), keys: SOURCE, ..NameArg::OF_GROUP };
 

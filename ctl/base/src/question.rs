@@ -8,7 +8,8 @@ use crate::{
     input,
 };
 
-/// Whether a person can answer.
+/// Returns whether a person can answer a prompt: standard input and standard error are terminals,
+/// and the output is not captured.
 pub fn has_terminal() -> bool {
     !is_captured() && io::stdin().is_terminal() && Stream::Err.is_terminal()
 }

@@ -4,7 +4,7 @@ use crate::{connect::Connection, output::Output};
 
 /// A daemon and the standard output.
 pub struct Session {
-    /// The daemon.
+    /// The connection to the daemon.
     pub connection: Connection,
     /// Where results go; all other messages go to standard error.
     pub output: Output,

@@ -35,7 +35,7 @@ pub struct PublicUrl {
 }
 
 impl PublicUrl {
-    /// Whether the proxy has TLS.
+    /// Returns whether the URL's scheme is `https`, which means that the reverse proxy has TLS.
     pub fn is_https(&self) -> bool {
         self.is_https
     }

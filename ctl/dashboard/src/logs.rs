@@ -26,7 +26,7 @@ const TAIL_MAX: i64 = 10_000;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct LogsQuery {
-    /// IDs, with commas.
+    /// The IDs of the services whose logs are requested, separated by commas.
     service: String,
     task: String,
     tail: i64,

@@ -60,7 +60,7 @@ pub struct Inner {
     pub hosts: Hosts,
     pub read_only: bool,
     skep: Skep,
-    /// Permits for streams.
+    /// Limits the number of concurrent streams to browsers. Each holds one permit.
     pub streams: Arc<Semaphore>,
     pub terminals: Terminals,
     _tasks: JoinSet<()>,

@@ -23,7 +23,7 @@ const MAGIC: (u64, &[u8; 5]) = (257, b"ustar");
 pub struct Variant {
     pub text: Vec<u8>,
     pub config: Config,
-    /// In the order of the configuration.
+    /// The image's layers, in the order in which its configuration lists them.
     pub layers: Vec<Part>,
 }
 

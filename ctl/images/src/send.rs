@@ -27,7 +27,7 @@ pub enum Source {
 /// An image on its way.
 pub struct Sending<'a> {
     pub connection: &'a Connection,
-    /// Without configurations and IDs.
+    /// The request that stores the image, with its configurations and IDs not filled in yet.
     pub request: PutSwarmImageRequest,
     pub source: Source,
     pub platforms: Platforms,

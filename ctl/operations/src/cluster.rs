@@ -20,7 +20,7 @@ pub const TIMING_LABEL: &str = "skep.raft.timing";
 /// The value of the timing label that selects fast raft ticks, which stock managers cannot follow.
 const TIMING_FAST: &str = "fast";
 
-/// Whether the raft group ticks fast.
+/// Returns whether the cluster's timing label selects fast raft ticks.
 pub fn has_fast_timing(cluster: &Cluster) -> bool {
     let annotations = cluster.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.and_then(|a| a.labels.get(TIMING_LABEL)).is_some_and(|value| value == TIMING_FAST)

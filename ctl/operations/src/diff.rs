@@ -12,11 +12,11 @@ pub const HIDDEN_CHANGES: &str =
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Difference {
-    /// There was nothing.
+    /// The field was unset, and now has a value.
     Added { field: String, new: String },
-    /// There is nothing any more.
+    /// The field had a value, and is now unset.
     Removed { field: String, old: String },
-    /// There was something else.
+    /// The field has a different value now.
     Changed { field: String, old: String, new: String },
 }
 

@@ -24,7 +24,7 @@ pub struct DryRun {
 }
 
 impl DryRun {
-    /// Whether the option was given.
+    /// Returns whether `--dry-run` was given.
     pub fn is_asked(&self) -> bool {
         self.dry_run
     }

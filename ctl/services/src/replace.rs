@@ -142,7 +142,7 @@ async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, F
     Ok(services)
 }
 
-/// Whether the service's route has its users in this secret.
+/// Returns whether `stored` is the secret with the users and passwords of the service's route.
 fn has_users(spec: &ServiceSpec, stored: &StoredPayload) -> bool {
     stored.payload.kind == Kind::Secret && password_secret(spec) == Some(&stored.payload.name)
 }

@@ -23,7 +23,7 @@ pub type Found = BTreeMap<String, String>;
 /// Looks names up at a daemon.
 #[derive(Clone)]
 pub struct Lookup {
-    /// The daemon.
+    /// Selects the daemon to ask.
     pub choice: Choice,
     /// The runtime of the program.
     pub runtime: Handle,

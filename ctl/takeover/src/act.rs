@@ -66,7 +66,8 @@ impl JoinOptions {
         Ok(())
     }
 
-    /// Whether the command line says how to join.
+    /// Returns whether the command line says how to join: it gives addresses to join, or the
+    /// engine's socket.
     pub(crate) fn is_known(&self) -> bool {
         !self.join.is_empty() || self.docker_socket.is_some()
     }

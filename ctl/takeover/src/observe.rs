@@ -28,16 +28,16 @@ pub enum Local {
     Outside,
     /// A worker: it cannot see the swarm.
     Worker,
-    /// A manager.
+    /// The daemon is a manager of the swarm.
     Manager,
 }
 
 /// The implementation that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Docker.
+    /// The node runs Docker's own swarm mode.
     Stock,
-    /// This project.
+    /// The node runs `skepd`.
     Skep,
     /// The node has not reported its description yet.
     Unknown,
@@ -82,7 +82,7 @@ impl Node {
         self.wanted == NodeRole::Manager || self.role == NodeRole::Manager || self.member.is_some()
     }
 
-    /// Whether it is a member that answers the leader.
+    /// Returns whether the node is a raft member that the leader can reach.
     pub(crate) fn is_reachable_member(&self) -> bool {
         self.member.is_some_and(|member| member.reachable)
     }

@@ -65,11 +65,11 @@ pub enum Step {
     Join,
     /// No change is possible until this condition holds.
     Await(WaitCondition),
-    /// This node becomes the leader.
+    /// Make this node the leader.
     Lead(String),
-    /// This worker becomes a manager.
+    /// Promote this worker to a manager.
     Promote(String),
-    /// This manager becomes a worker.
+    /// Demote this manager to a worker.
     Demote(String),
     /// The raft group gets fast timing, or SwarmKit's.
     SetTiming { fast: bool },
@@ -103,7 +103,7 @@ pub enum WaitCondition {
 }
 
 impl Step {
-    /// Whether it changes the swarm.
+    /// Returns whether the step changes the swarm, as all but `Await` and `Done` do.
     pub fn changes(&self) -> bool {
         !matches!(self, Step::Await(_) | Step::Done)
     }

@@ -38,7 +38,8 @@ pub struct Obstacle {
     pub command: String,
 }
 
-/// One obstacle for each service and network that has any. `pinned` are the pinned volumes.
+/// Lists what prevents a return to stock managers, with at most one obstacle for each service and
+/// network. `pinned` are the pinned volumes.
 pub fn obstacles(inventory: &Inventory, tasks: &[Task], pinned: &[LocalVolume]) -> Vec<Obstacle> {
     let mut by_service: HashMap<&str, Vec<&Task>> = HashMap::new();
     for task in tasks {
@@ -116,7 +117,8 @@ fn of_job(
     )))
 }
 
-/// Whether a stock leader would create a task for a scheduled job.
+/// Returns whether a stock leader would create a task for a scheduled job. It would if the current
+/// run lacks live or completed tasks, or if the service is no job and is not scaled to 0.
 fn would_start(job: &Service, tasks: &[&Task], nodes: &[&Node]) -> bool {
     let run = job.job_status.and_then(|status| status.job_iteration).unwrap_or_default().index;
     let counts = |task: &Task| {

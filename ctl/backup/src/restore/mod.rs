@@ -76,7 +76,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Whether it restores the whole swarm.
+    /// Returns whether the whole swarm is restored, because `--only` selects no objects.
     pub(crate) fn is_whole(&self) -> bool {
         self.only.is_empty()
     }

@@ -15,9 +15,9 @@ use crate::connect::Connection;
 pub struct Selection {
     /// Whole names; of nodes, host names.
     pub names: Vec<String>,
-    /// Beginnings of names.
+    /// Selects the objects whose name starts with one of these prefixes.
     pub name_prefixes: Vec<String>,
-    /// Beginnings of ids.
+    /// Selects the objects whose ID starts with one of these prefixes.
     pub id_prefixes: Vec<String>,
     /// Labels; an empty value means any.
     pub labels: BTreeMap<String, String>,

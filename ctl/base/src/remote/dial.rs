@@ -81,7 +81,8 @@ impl Managers {
         all.extend(new);
     }
 
-    /// Without a digest the managers are not verified.
+    /// Connects to the managers. Their certificates are verified only if `ca` gives the digest of
+    /// the CA.
     pub async fn connect(
         &self,
         ca: Option<&CaDigest>,

@@ -79,7 +79,8 @@ impl<'f> From<&'f Action> for ActionRow<'f> {
     }
 }
 
-/// Never returns. While no current findings are known, there is no row.
+/// Keeps the dashboard's findings up to date while a browser is connected. While no current
+/// findings are known, there is no row. Never returns.
 pub async fn run(live: Live, channel: Channel) {
     let mut client = DiagnosisClient::new(channel.clone());
     loop {

@@ -9,7 +9,7 @@ use skep_proto::skep::{
 
 use super::{Live, listing, tables::Kind};
 
-/// Never returns.
+/// Keeps the dashboard's list of the services' health up to date. Never returns.
 pub async fn run(live: Live, channel: Channel) {
     let client = DiagnosisClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
     let list = || async {

@@ -44,7 +44,7 @@ struct Disk<'u> {
     total: u64,
 }
 
-/// Never returns.
+/// Keeps the dashboard's totals of resource usage up to date. Never returns.
 pub async fn run(live: Live, channel: Channel) {
     let client =
         StatsClient::new(channel.clone()).max_decoding_message_size(listing::REPLY_BYTES_MAX);

@@ -92,7 +92,7 @@ impl Live {
         live
     }
 
-    /// Whether a browser is reading it.
+    /// Returns whether any browser is subscribed to the changes.
     pub fn has_browsers(&self) -> bool {
         self.published.receiver_count() > 0
     }

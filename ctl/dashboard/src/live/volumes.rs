@@ -43,7 +43,7 @@ struct ClusterRow<'v> {
     problem: &'v str,
 }
 
-/// Never returns.
+/// Keeps the dashboard's list of volumes up to date. Never returns.
 pub async fn run(live: Live, channel: Channel) {
     let client =
         LocalVolumesClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);

@@ -33,7 +33,7 @@ use crate::{
     sign_in::Browser,
 };
 
-/// Each holds a screen in memory.
+/// The maximum number of open terminals. Each holds a screen in memory.
 const TERMINALS_MAX: usize = 32;
 
 /// The inputs of the open terminals, by a secret that only the page of each knows.

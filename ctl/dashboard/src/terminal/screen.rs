@@ -86,7 +86,8 @@ impl Screen {
     }
 }
 
-/// Each run of equal cells as its text, its CSS classes and two colours.
+/// Encodes a row as spans. A span is a run of cells with the same style, and has its text, its CSS
+/// classes and two colours.
 fn spans(row: &Row, cursor: Option<usize>) -> Value {
     let cells = row.cells().iter().enumerate().map(|(at, cell)| (cell, Some(at) == cursor));
     let mut cells = Vec::from_iter(cells.filter(|(cell, _)| cell.width() > 0));

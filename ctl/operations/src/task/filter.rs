@@ -74,7 +74,8 @@ impl TaskFilter {
         Ok(TaskFilter { asked, names, states, nodes, services })
     }
 
-    /// Whether the task passes what the managers did not look at.
+    /// Returns whether the task matches the filters that the client applies itself, because the
+    /// managers did not: state, node, service and name prefix.
     pub fn admits(&self, task: &Task, known: &Names) -> bool {
         let state = task.status.as_ref().map(|s| s.state()).unwrap_or_default();
         (self.states.is_empty() || self.states.contains(&state))

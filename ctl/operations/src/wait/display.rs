@@ -25,7 +25,7 @@ pub struct Display {
 
 enum Kind {
     Quiet,
-    /// How many lines were drawn last.
+    /// Progress is redrawn in place on a terminal. Holds the number of lines that were drawn last.
     Terminal {
         drawn: usize,
     },

@@ -218,7 +218,8 @@ impl ServiceState {
         take_over(&mut self.tasks, id, task, removed, |known| is_older(&meta, &known.meta));
     }
 
-    /// Whether the number of tasks follows from the nodes.
+    /// Returns whether the service is global or a global job, so that the nodes determine its
+    /// number of tasks.
     fn is_per_node(&self) -> bool {
         let spec = self.service.as_ref().and_then(|service| service.spec.as_ref());
         matches!(spec.and_then(|s| s.mode.as_ref()), Some(Mode::Global(_) | Mode::GlobalJob(_)))

@@ -18,7 +18,8 @@ use crate::stack::list::of_stack;
 /// An engine names a container after this many characters of its ID.
 const ID_CHARS: usize = 12;
 
-/// By the name of the service, for those of the `running` ones that have mounts and lack the label.
+/// Returns the host names that the existing tasks have, by service name. Covers only those
+/// `running` services that have mounts and lack the `HOST_NAMES` label.
 pub async fn of_tasks(
     connection: &Connection,
     stack: &str,

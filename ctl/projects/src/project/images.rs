@@ -245,7 +245,8 @@ impl Images {
         images
     }
 
-    /// Whether the service keeps its image although its name is looked up for another.
+    /// Returns whether the service's pull policy is `never`. It then keeps its image, even if the
+    /// same image name is looked up for another service.
     pub fn is_held(&self, service: &str) -> bool {
         let own = self.of_services.iter().find(|image| image.service == service);
         own.is_some_and(|image| self.pull.unwrap_or(image.pull) == Pull::Never)

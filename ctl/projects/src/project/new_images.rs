@@ -263,7 +263,8 @@ fn warn(text: &str) {
     eprintln!("Warning: {}", one_line(text));
 }
 
-/// By the name of the image.
+/// Returns, by image name, the images whose lookup gave another result than the services have.
+/// Services that are never pulled are left out.
 fn changes(images: &Images, context: &Context) -> BTreeMap<String, Change> {
     let mut changes = BTreeMap::<String, Change>::new();
     for Image { service, name, .. } in &images.of_services {

@@ -43,7 +43,7 @@ const COLUMNS: &[Column] = &[
     column("Backup", "BACKUP"),
     column("Updates", "UPDATES"),
 ];
-/// More nodes of a service are only counted.
+/// The maximum number of nodes that are named for a service. Further ones are only counted.
 const NODES_MAX: usize = 3;
 
 /// Show what runs of a project, its sites and its backups

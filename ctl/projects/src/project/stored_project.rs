@@ -60,7 +60,8 @@ impl StoredProject {
         self.record()?.in_place.clone()
     }
 
-    /// Whether each possible leader changes the files in volumes itself.
+    /// Returns whether every manager that can become the leader is able to change the files in
+    /// volumes itself.
     pub fn leader_changes_files(&self) -> bool {
         self.0.as_ref().is_some_and(|found| found.changes_files)
     }

@@ -124,7 +124,8 @@ async fn start(
     Ok(reply.map_err(failed("start the backup"))?.into_inner().runs)
 }
 
-/// Whether a backup would stop the tasks of a service.
+/// Returns whether a backup would stop the service's tasks: its backup policy has a repository and
+/// the mode `Stop`.
 fn needs_stop(spec: &ServiceSpec) -> bool {
     BackupPolicy::with_repository(spec).is_some_and(|policy| policy.mode == Mode::Stop)
 }

@@ -76,7 +76,9 @@ impl Causes {
         self.show(connection, deployment, due, display).await;
     }
 
-    /// Each name comes with whether a starting task's health check counts.
+    /// Prints the last log lines and the failed health check of the services in `due`, each at most
+    /// once. The flag beside a service's name says whether the health check of a starting task
+    /// counts.
     async fn show(
         &mut self,
         connection: &Connection,

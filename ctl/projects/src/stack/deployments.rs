@@ -104,7 +104,8 @@ impl Follower {
         Follower { connection: connection.clone(), request, fallback: None }
     }
 
-    /// Whether the deployment stops when this process ends.
+    /// Returns whether this process runs the deployment in place of the leader. The deployment then
+    /// stops when the process ends.
     pub fn runs_here(&self) -> bool {
         self.fallback.is_some()
     }

@@ -31,7 +31,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("RollbackConfig", "rollback_config"),
 ];
 
-/// One line about a service; `None` for a step, and for the same spec.
+/// Summarizes the change of a service in one line. Returns `None` for a deployment step, and if
+/// nothing has changed.
 pub fn line(stack: &str, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) -> Option<String> {
     let spec = new.or(old).filter(|spec| !is_step(spec))?;
     let what = match (old, new) {

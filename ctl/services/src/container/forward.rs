@@ -43,7 +43,7 @@ pub struct PortForward {
 /// A local port, and the port in the container that it is forwarded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PortPair {
-    /// 0 selects any free port.
+    /// The local port to listen on. 0 selects any free port.
     local: u16,
     remote: u16,
 }

@@ -45,7 +45,7 @@ impl PayloadFiles {
         PayloadFiles(paths)
     }
 
-    /// Whether this path is one of them.
+    /// Returns whether this path is that of a config or secret file.
     pub fn contains(&self, path: &Path) -> bool {
         self.0.contains(&normalized(path))
     }

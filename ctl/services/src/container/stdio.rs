@@ -41,7 +41,7 @@ pub async fn send_stdin(sender: FrameSender) -> Failure {
     }
 }
 
-/// Whether standard input has bytes now.
+/// Returns whether standard input has bytes that can be read without waiting.
 pub fn has_bytes() -> bool {
     rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
 }
@@ -68,7 +68,7 @@ impl Printer {
         Ok(Printer { queue, thread })
     }
 
-    /// After an error, [`finish`](Self::finish) has the cause.
+    /// Queues data for a stream. If this fails, [`finish`](Self::finish) returns the cause.
     pub async fn print(&self, stream: Stream, data: Bytes) -> io::Result<()> {
         self.queue.send((stream, data)).await.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }

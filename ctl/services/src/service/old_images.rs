@@ -16,7 +16,8 @@ use skep_proto::swarmkit::{Service, TaskSpec, TaskState, list_tasks_request::Fil
 pub struct OldImages(BTreeMap<String, usize>);
 
 impl OldImages {
-    /// By the ID of the service. It lists only the tasks of services that may have such images.
+    /// Finds the old images of these services, by service ID. Lists only the tasks of services that
+    /// may still run an earlier spec.
     pub async fn of(
         connection: &Connection,
         services: &[Service],

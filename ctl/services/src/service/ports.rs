@@ -28,7 +28,8 @@ pub struct PortKey {
 }
 
 impl PortKey {
-    /// Whether `port` is meant, whatever its number outside.
+    /// Returns whether this key selects `port`: the target port and the protocol match, and so does
+    /// the publish mode if the key has one. The published port is ignored.
     pub fn names(&self, port: &PortConfig) -> bool {
         self.ports.contains(&(port.target_port, port.protocol()))
             && self.mode.is_none_or(|mode| mode == port.publish_mode())

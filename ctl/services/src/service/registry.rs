@@ -58,7 +58,8 @@ impl RegistryOptions {
     }
 }
 
-/// Whether images are looked up when no option says otherwise.
+/// Returns whether images are looked up in their registry when no option says otherwise. They are,
+/// unless the environment variable named by `RESOLVE_VARIABLE` is `never`.
 pub fn is_resolving_by_default() -> bool {
     std::env::var_os(RESOLVE_VARIABLE).is_none_or(|value| value != "never")
 }

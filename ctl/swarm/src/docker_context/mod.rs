@@ -135,7 +135,8 @@ impl Context {
         self.description.strip_prefix(DESCRIPTION_PREFIX)
     }
 
-    /// Whether `enable` created it, or the user did for the same address.
+    /// Returns whether this is Skep's Docker context: it has the expected name, and either `enable`
+    /// created it or it points to `host`.
     fn is_for_skep(&self, host: &str) -> bool {
         self.name == CONTEXT && (self.previous().is_some() || self.host == host)
     }

@@ -20,7 +20,7 @@ use super::{daemon_state, unit};
 /// The findings, and the reports that they are based on.
 #[derive(Debug, Default)]
 pub struct Diagnosis {
-    /// The worst first.
+    /// The findings, the most severe first.
     pub findings: Vec<Finding>,
     /// The managers with their reports.
     pub managers: Vec<DiagnosisManager>,

@@ -94,7 +94,8 @@ impl Removal {
     }
 }
 
-/// Whether every engine makes it by itself.
+/// Returns whether the network is labelled as predefined, which means that every engine creates it
+/// by itself.
 fn is_predefined(network: &Network) -> bool {
     network_labels(network).contains_key(PREDEFINED_LABEL)
 }

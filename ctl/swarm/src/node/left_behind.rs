@@ -43,7 +43,9 @@ pub struct LeavingTask {
 }
 
 impl LeavingTask {
-    /// Whether its replacement starts on another node, without data that it needs.
+    /// Returns whether the task's replacement starts on another node without data that it needs:
+    /// the task has local data, is not disposable, and is neither sticky nor bound to a pinned
+    /// volume.
     pub fn leaves_needed_data(&self) -> bool {
         let waits = self.is_sticky || self.pinned_volume.is_some();
         !waits && !self.is_disposable && !self.data.is_empty()

@@ -142,7 +142,8 @@ fn sentences<'v>(
     found
 }
 
-/// Whether the volume moves, or another warning has named it.
+/// Returns whether a drain needs no further warning about this volume: the volume moves, or the
+/// warning about a task that leaves `host` has named it.
 fn is_settled(volume: &LocalVolume, host: &str, change: Change<'_>) -> bool {
     let Change::Drain { leaving, moved } = change else { return false };
     let names_it = |task: &LeavingTask| {

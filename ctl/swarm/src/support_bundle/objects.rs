@@ -59,7 +59,8 @@ pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mu
     add("configs", "names of configs", shown!(configs, "Config", inspect::config));
 }
 
-/// Both nodes of each pair: logs and the raft status name the daemon's.
+/// Lists the nodes as they are stored, with both the engine and the daemon of each pair. Logs and
+/// the raft status refer to the daemon's node.
 async fn stored_nodes(mut connection: &Connection) -> Result<Vec<Node>, Status> {
     connection.list_stored(Default::default()).await
 }

@@ -6,7 +6,8 @@ use aho_corasick::{AhoCorasick, BuildError, MatchKind};
 
 use super::redact::{REMOVED, Redactor};
 
-/// Shorter texts are words and numbers that stand everywhere.
+/// The minimum length of a value that is scrubbed as a secret. Shorter ones are words and numbers
+/// that occur everywhere.
 const SECRET_CHARS_MIN: usize = 6;
 /// The prefixes of the swarm's own tokens and keys.
 const OWN_SECRETS: [&str; 2] = ["SWMTKN-", "SWMKEY-"];

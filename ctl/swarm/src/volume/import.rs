@@ -97,7 +97,8 @@ impl Import {
         )))
     }
 
-    /// Without an upload, this only checks the import.
+    /// Starts the import of the uploaded file. Without an `upload`, only checks the import in a dry
+    /// run.
     async fn start(
         &self,
         connection: &Connection,

@@ -35,7 +35,8 @@ pub fn root_rotation(inventory: &Inventory) -> Vec<Finding> {
     ]
 }
 
-/// No certificate lives longer than the root that signs it.
+/// Reports a root certificate that has expired, expires soon or cannot be read. No certificate is
+/// valid for longer than the root that signs it.
 pub fn root(inventory: &Inventory) -> Vec<Finding> {
     const ID: Id = Id::RootCertificate;
     let ends = match root_end(&inventory.cluster) {

@@ -83,7 +83,8 @@ impl Runner {
     }
 }
 
-/// Whether it matters to any service which machines are managers.
+/// Returns whether it matters to any service which machines are managers: a service has a
+/// constraint on the node's role or mounts Docker's socket, or a volume or secret uses a plugin.
 pub(super) fn depends_on_roles(inventory: &Inventory) -> bool {
     [NodeRole::Manager, NodeRole::Worker].iter().any(|r| !constrained(inventory, *r).is_empty())
         || inventory.services.iter().any(uses_socket)

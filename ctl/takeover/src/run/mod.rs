@@ -48,9 +48,10 @@ pub struct Options {
 /// The limits at which a run stops.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bounds {
-    /// No change that belongs to an earlier phase.
+    /// The earliest phase in which the run may make changes. It fails if an earlier phase is
+    /// unfinished.
     pub first: Option<Phase>,
-    /// No change that belongs to a later phase.
+    /// The last phase in which the run may make changes. It stops before the next one.
     pub last: Option<Phase>,
 }
 
@@ -290,7 +291,9 @@ impl Runner {
         )))
     }
 
-    /// Whether a change lies beyond what this run may do, which is said.
+    /// Returns whether the run must stop because `step` belongs to a phase after its last one, and
+    /// tells the user if so. Fails if `step` belongs to a phase before its first one. An undo has
+    /// no such bounds.
     fn is_held(&mut self, step: &Step, view: &SwarmView) -> Result<bool, Failure> {
         let phase = step.phase();
         if self.wanted.direction == Direction::Undo {

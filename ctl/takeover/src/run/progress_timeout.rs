@@ -40,7 +40,7 @@ impl ProgressTimeout {
         self.last_wait.clear();
     }
 
-    /// Whether this was not waited for until now.
+    /// Returns whether `what` differs from the condition that was last waited for.
     fn is_new(&self, what: &str) -> bool {
         self.last_wait != what
     }

@@ -382,7 +382,8 @@ fn volume_conflict(inventory: &Inventory, node_id: &str) -> Option<String> {
     Some(format!("the swarm has the cluster volume {volume}, and {too_old}"))
 }
 
-/// Whether trying again is no use.
+/// Returns whether a retry is useless, because the request was invalid, not permitted or not
+/// authenticated.
 fn is_refusal(code: Code) -> bool {
     matches!(code, Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated)
 }

@@ -30,7 +30,8 @@ impl Runner {
             && view.node(id).is_some_and(|node| node.kind == Kind::Stock)
     }
 
-    /// After the timeout, warns of the services whose tasks are still starting.
+    /// Waits for the tasks that are starting. After `START_TIMEOUT`, warns of the services whose
+    /// tasks are still starting.
     pub(super) async fn wait_for_starting_tasks(&mut self) -> Result<(), Failure> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {

@@ -115,7 +115,7 @@ impl Container {
         Some(aliases.filter(|alias| *alias != self.short_id()).collect())
     }
 
-    /// Whether its service has that of `other` under `depends_on`.
+    /// Returns whether this container's service lists the service of `other` under `depends_on`.
     pub fn depends_on(&self, other: &Container) -> bool {
         // The label has entries such as `db:service_started:false`, with commas.
         let mut entries = self.label(DEPENDS_ON_LABEL).split(',');
@@ -127,7 +127,8 @@ impl Container {
     }
 }
 
-/// Whether an entry of a container's `Mounts` is an anonymous volume.
+/// Returns whether an entry of a container's `Mounts` is an anonymous volume: its driver is
+/// `local`, and its name is hexadecimal and as long as those that the engine generates.
 pub fn is_anonymous(mount: &Value) -> bool {
     let name = text(&mount["Name"]);
     mount["Driver"] == "local"

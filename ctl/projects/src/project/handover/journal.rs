@@ -21,7 +21,7 @@ const RETURNING_POLICIES: [&str; 2] = ["always", "on-failure"];
 pub struct Journal {
     /// The record of the project has the same ID once the deployment is submitted.
     pub id: u64,
-    /// By their IDs.
+    /// The state of each container before the adoption, by container ID.
     containers: BTreeMap<String, Earlier>,
     networks: Vec<Value>,
 }

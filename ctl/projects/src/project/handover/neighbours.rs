@@ -52,8 +52,8 @@ pub(super) fn paths_of(container: &Container) -> impl Iterator<Item = (PathBuf, 
     mounts.map(|mount| (real_path(Path::new(text(&mount["Source"]))), mount["RW"] == true))
 }
 
-/// Before a first deployment without an adoption: asks if another container writes to a folder of
-/// the project. Two databases on one folder destroy its data.
+/// Asks for confirmation if another container writes to a folder of the project, because two
+/// databases on one folder destroy its data. Runs before a first deployment without an adoption.
 pub fn confirm_writers(
     machine: &Machine,
     project: &ComposeProject,

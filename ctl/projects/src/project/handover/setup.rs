@@ -46,7 +46,7 @@ pub struct Mount {
 pub struct Port {
     /// `None` for all addresses of the machine.
     pub address: Option<IpAddr>,
-    /// 0 if the engine chooses the number.
+    /// The port number on the host, or 0 if the engine chooses it.
     pub published: u32,
     pub target: u32,
     pub protocol: String,
@@ -56,7 +56,7 @@ pub struct Port {
 pub struct Setup {
     /// `None` for a global service.
     pub replicas: Option<u64>,
-    /// By their targets.
+    /// The mounts, by their target path in the container.
     pub mounts: BTreeMap<PathBuf, Mount>,
     /// The configs and secrets by their targets, each with its content if that is known.
     pub payloads: BTreeMap<PathBuf, Option<Bytes>>,

@@ -81,7 +81,7 @@ impl Output {
         Ok(Output { backend, task_id: task_id.to_owned(), tty, stdin, attached })
     }
 
-    /// Whether the task can get input.
+    /// Returns whether the client is attached to the task, and so can send it input.
     pub fn is_attached(&self) -> bool {
         self.attached.is_some()
     }

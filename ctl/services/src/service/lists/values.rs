@@ -82,7 +82,8 @@ pub fn host_to_remove(text: &str) -> Result<String, InvalidValue> {
     if text.contains([':', '=']) { host(text) } else { Ok(text.to_owned()) }
 }
 
-/// Whether a line of /etc/hosts is meant by what [`host_to_remove`] made.
+/// Returns whether `removed`, a result of [`host_to_remove`], selects this line of `/etc/hosts`: it
+/// equals the whole line, or the line's host name.
 pub fn names_host(removed: &str, line: &str) -> bool {
     removed == line || line.split_once(' ').is_some_and(|(_, name)| name == removed)
 }
@@ -128,7 +129,7 @@ pub fn given(text: &str) -> Result<String, InvalidValue> {
     if text.trim().is_empty() { Err(InvalidValue::new("empty value")) } else { Ok(text.to_owned()) }
 }
 
-/// One word; several or none are an error.
+/// Parses a single word. Rejects empty text, and text with commas or spaces.
 pub fn word(text: &str) -> Result<String, InvalidValue> {
     let word = text.trim();
     if word.is_empty() || word.contains([',', ' ']) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-/// The longest key.
+/// The maximum length of a key.
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
 /// The largest value: below the largest proposal of the raft crate, with room for the key.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
@@ -33,7 +33,7 @@ pub enum Action {
     /// Allows nodes to become members.
     #[prost(message, tag = "4")]
     Admit(Admit),
-    /// Revokes that permission.
+    /// Revokes the permission of the node with this name to become a member.
     #[prost(string, tag = "5")]
     Expel(String),
 }
@@ -41,13 +41,14 @@ pub enum Action {
 /// See [`Action::Put`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Put {
-    /// The key.
+    /// The key to write.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// The value.
+    /// The value to store.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
-    /// Only if the key has this revision; 0: only if the key does not exist.
+    /// If set, the write happens only if the key has this revision. 0 means that the key must not
+    /// exist.
     #[prost(uint64, optional, tag = "3")]
     pub if_revision: Option<u64>,
 }
@@ -55,10 +56,10 @@ pub struct Put {
 /// See [`Action::Delete`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Delete {
-    /// The key.
+    /// The key to remove.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Only if the key has this revision.
+    /// If set, the key is removed only if it has this revision.
     #[prost(uint64, optional, tag = "2")]
     pub if_revision: Option<u64>,
 }
@@ -66,7 +67,7 @@ pub struct Delete {
 /// See [`Action::Admit`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Admit {
-    /// The nodes.
+    /// The nodes that may become members.
     #[prost(message, repeated, tag = "1")]
     pub nodes: Vec<Node>,
 }
@@ -77,7 +78,7 @@ pub struct Node {
     /// The node's name, the `--id` it is started with.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its address.
+    /// The node's address, as `HOST:PORT`.
     #[prost(string, tag = "2")]
     pub addr: String,
 }
@@ -99,16 +100,16 @@ pub struct Outcome {
 /// Why a command is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// The key.
+    /// The key is empty or too long. Holds its length in bytes.
     #[error("the key has {0} bytes; 1 to {KEY_BYTES_MAX} are allowed")]
     Key(usize),
-    /// The value.
+    /// The value is too long. Holds its length in bytes.
     #[error("the value has {0} bytes; at most {VALUE_BYTES_MAX} are allowed")]
     Value(usize),
-    /// A member's name or address.
+    /// A member's name or address is missing, invalid or too long.
     #[error("a member needs an id and an address HOST:PORT, at most {NAME_BYTES_MAX} bytes each")]
     Member,
-    /// Not a command.
+    /// The bytes cannot be decoded as a command.
     #[error("invalid command")]
     Unreadable,
 }

@@ -29,7 +29,7 @@ pub enum RequestError {
     /// The request is invalid. Nothing was done.
     #[error(transparent)]
     Invalid(#[from] CommandError),
-    /// Nothing was done.
+    /// The request failed for this reason, and certainly had no effect.
     #[error("{0}")]
     NotDone(String),
     /// The outcome is unknown.
@@ -108,7 +108,7 @@ impl Member {
         Outcome::decode(answer).map_err(unreadable)
     }
 
-    /// When it returns, every write that was acknowledged before the call is visible here.
+    /// Waits until every write that was acknowledged before the call is visible on this member.
     pub async fn barrier(&self) -> Result<(), RequestError> {
         let node = self.group()?.node();
         let deadline = Instant::now() + REQUEST_TIMEOUT;

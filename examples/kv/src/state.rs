@@ -11,7 +11,7 @@ use crate::command::{Action, Command, Outcome};
 /// A value and its revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// The bytes.
+    /// The stored value.
     pub value: Bytes,
     /// The log index of the write.
     pub revision: u64,
@@ -31,11 +31,11 @@ pub struct State {
 /// The change made by a command, for watchers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The key.
+    /// The key that was written or removed.
     pub key: Bytes,
     /// The new value; `None` if the key was removed.
     pub value: Option<Bytes>,
-    /// The log index.
+    /// The log index of the command that made the change.
     pub revision: u64,
 }
 
@@ -159,7 +159,7 @@ pub enum SnapshotFormatError {
     /// The snapshot cannot be decoded.
     #[error("invalid snapshot")]
     Unreadable(#[from] prost::DecodeError),
-    /// Another format version.
+    /// The snapshot has this format version, which the program does not support.
     #[error("the snapshot has format {0}; this program supports {FORMAT}")]
     Format(u32),
 }

@@ -47,7 +47,7 @@ struct Waiting {
 
 #[derive(Default)]
 struct Writes {
-    /// Set while this member leads and accepts writes.
+    /// The epoch of this member's leadership. `None` unless it leads and accepts writes.
     epoch: Option<Epoch>,
     last_ticket: u64,
     waiting: BTreeMap<Ticket, Waiting>,

@@ -41,7 +41,7 @@ pub struct Watch {
 /// An event for a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// One change, in order.
+    /// A key has changed. Changes arrive in the order in which they were made.
     Change(Change),
     /// Changes were missed. Start again.
     Restart,

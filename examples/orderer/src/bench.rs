@@ -18,7 +18,7 @@ use crate::{client::connect, options::BenchOptions};
 const ORDERERS: usize = 3;
 /// Timeout for the start of the orderers.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Not measured: opens connections and fills caches.
+/// The time at the start that is not measured, in which connections open and caches fill.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The unit of CPU time in /proc, the same on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -155,7 +155,7 @@ async fn await_leader(processes: &[Process]) -> anyhow::Result<usize> {
     anyhow::bail!("no leader within {START_TIMEOUT:?}")
 }
 
-/// One stream of envelopes. Returns the time and latency of each answer.
+/// Submits envelopes on one stream until `end`. Returns the time and latency of each answer.
 async fn submit(
     options: BenchOptions,
     stream: usize,

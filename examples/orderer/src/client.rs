@@ -164,7 +164,8 @@ async fn member(at: &At, command: MemberCommand) -> anyhow::Result<()> {
     Err(unsure.context("no orderer was asked")?)
 }
 
-/// Whether to try another orderer.
+/// Returns whether the status means that the orderer or the connection to it failed, so that
+/// another orderer should be tried.
 fn is_lost(status: &Status) -> bool {
     matches!(
         status.code(),

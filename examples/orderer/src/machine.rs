@@ -53,7 +53,7 @@ pub struct Shared<W, S> {
     orderer: Mutex<Orderer<W>>,
     /// Number of blocks included in the newest snapshot.
     snapshot: AtomicU64,
-    /// The environment.
+    /// The services that the orderer needs from its environment, a process or a simulation.
     pub context: S,
 }
 

@@ -36,7 +36,7 @@ pub struct Setup {
     pub folder: PathBuf,
     /// How it becomes a member the first time. After that, the folder has everything.
     pub bootstrap: Bootstrap,
-    /// Protection of connections.
+    /// How the connections between members are secured.
     pub security: Security,
 }
 

@@ -24,9 +24,9 @@ pub enum FolderError {
     /// A file operation failed.
     #[error("cannot {action} {path}")]
     Io {
-        /// The operation.
+        /// The operation that failed.
         action: &'static str,
-        /// The path.
+        /// The path on which it failed.
         path: String,
         /// The cause.
         source: io::Error,
@@ -34,9 +34,9 @@ pub enum FolderError {
     /// A file is damaged.
     #[error("{path} is damaged: {reason}")]
     Damaged {
-        /// The file.
+        /// The path of the damaged file.
         path: String,
-        /// The problem.
+        /// What is wrong with the file.
         reason: String,
     },
     /// The folder belongs to another node.
@@ -44,7 +44,7 @@ pub enum FolderError {
         "{path} belongs to member {found}, not to {expected}; set the right id or another folder"
     )]
     OtherName {
-        /// The folder.
+        /// The path of the folder.
         path: String,
         /// The name in the folder.
         found: String,

@@ -27,9 +27,11 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The address of a peer.
 #[derive(Default)]
 struct Addr {
-    /// From the membership. Empty if this member has not applied the peer's entry yet.
+    /// The peer's address as the group's membership records it. Empty until this member has applied
+    /// the log entry that adds the peer.
     known: String,
-    /// From the peer's last call, if it is newer than the membership.
+    /// The address that the peer gave in its last call, if it differs from `known`. It takes
+    /// precedence, because it is newer.
     reported: Option<String>,
 }
 
@@ -128,7 +130,7 @@ impl Peer {
         }
     }
 
-    /// One stream, until it ends. Returns the reason.
+    /// Sends queued messages on one stream until it ends. Returns the reason why it ended.
     async fn stream(
         &self,
         channel: Channel,

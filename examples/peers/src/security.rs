@@ -39,7 +39,7 @@ pub enum SecurityError {
     /// A file cannot be read or written.
     #[error("cannot {action} {path}")]
     File {
-        /// "read" or "write".
+        /// The operation that failed: "read" or "write".
         action: &'static str,
         /// The file.
         path: String,
@@ -49,9 +49,9 @@ pub enum SecurityError {
     /// The files have invalid contents.
     #[error("the certificates in {folder} cannot be used: {reason}")]
     Unusable {
-        /// The folder.
+        /// The folder with the certificates.
         folder: String,
-        /// The problem.
+        /// Why they cannot be used.
         reason: String,
     },
 }

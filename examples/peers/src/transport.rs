@@ -35,7 +35,7 @@ pub struct Shared {
     /// Whether this node had never been a member of a group when it started.
     pub fresh: bool,
     pub leaders: Leaders,
-    /// Set once this node is a member.
+    /// The cluster's ID and the handle of the raft node. Set once this node is a member.
     pub membership: OnceLock<Joined>,
     peers: Mutex<BTreeMap<RaftId, Arc<Peer>>>,
 }

@@ -22,7 +22,7 @@ impl Hash {
         Hash(digest.try_into().expect("SHA-256 gives 32 bytes"))
     }
 
-    /// From bytes of a peer or a disk; `None` if the length is wrong.
+    /// Converts bytes from a peer or a disk to a hash. Returns `None` if the length is wrong.
     pub fn from_slice(bytes: &[u8]) -> Option<Hash> {
         bytes.try_into().ok().map(Hash)
     }
@@ -145,25 +145,25 @@ pub enum ChainError {
     /// The block has the wrong number.
     #[error("the block has number {found}; expected {expected}")]
     Number {
-        /// The next number.
+        /// The number that the chain's next block must have.
         expected: u64,
-        /// The number.
+        /// The number that the block has.
         found: u64,
     },
     /// The block's previous hash is not that of the last block.
     #[error("block {number} is linked to {found}, but the block before it has the hash {expected}")]
     Link {
-        /// The number.
+        /// The number of the rejected block.
         number: u64,
         /// The hash of the last block.
         expected: Hash,
-        /// The previous hash.
+        /// The hash that the block names as that of its predecessor.
         found: Hash,
     },
     /// The content does not match the header.
     #[error("the content of block {number} does not match its header")]
     Data {
-        /// The number.
+        /// The number of the rejected block.
         number: u64,
     },
 }

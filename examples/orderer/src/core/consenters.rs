@@ -57,7 +57,7 @@ pub enum ChangeError {
     /// The id is in use.
     #[error("orderer {id} is a member already, at {addr}; remove it first, or use another id")]
     Taken {
-        /// The ID.
+        /// The ID that is in use.
         id: String,
         /// The address of the orderer with this ID.
         addr: String,
@@ -68,9 +68,9 @@ pub enum ChangeError {
     /// Another orderer has the address.
     #[error("the address {addr} belongs to orderer {id}")]
     AddressTaken {
-        /// The ID.
+        /// The ID of the orderer that has the address.
         id: String,
-        /// The address.
+        /// The address that is in use.
         addr: String,
     },
     /// There is no such orderer.

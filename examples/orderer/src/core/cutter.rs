@@ -58,7 +58,7 @@ impl<T: HasSize> Cutter<T> {
         (!pending.is_empty()).then_some(pending)
     }
 
-    /// When to close the open block.
+    /// Returns the time at which the open block must be closed.
     pub fn deadline(&self) -> Option<Duration> {
         self.deadline
     }

@@ -27,7 +27,7 @@ pub struct Submission {
     pub bytes: Bytes,
     /// The hash of these bytes.
     pub digest: Hash,
-    /// The key.
+    /// The key that identifies the envelope, by which duplicates are detected.
     pub key: Key,
 }
 
@@ -37,9 +37,9 @@ pub enum EnvelopeError {
     /// A name is missing or too long.
     #[error("the envelope's {field} has {bytes} bytes; 1 to {NAME_BYTES_MAX} are allowed")]
     Name {
-        /// The field.
+        /// The name of the invalid field.
         field: &'static str,
-        /// The length.
+        /// The length of the field's value.
         bytes: usize,
     },
 }

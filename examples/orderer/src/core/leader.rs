@@ -51,9 +51,9 @@ pub enum Refused {
     /// The envelope exceeds the absolute size limit.
     #[error("the envelope has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLarge {
-        /// The size.
+        /// The size of the envelope.
         bytes: usize,
-        /// The limit.
+        /// The maximum size of an envelope.
         bytes_max: usize,
     },
     /// Another envelope of the submitter has the same id.
@@ -64,20 +64,20 @@ pub enum Refused {
 /// A block to propose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// The epoch.
+    /// The epoch of the leadership in which the block was made.
     pub epoch: Epoch,
-    /// The ticket.
+    /// Identifies the proposal when its outcome is reported.
     pub ticket: Ticket,
-    /// The entry.
+    /// The data of the raft log entry: the block, encoded with its proposer and ticket.
     pub data: Bytes,
 }
 
 /// Number of proposals, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Blocks of envelopes.
+    /// The number of proposed blocks of envelopes.
     pub normal: u64,
-    /// Configuration blocks.
+    /// The number of proposed configuration blocks.
     pub config: u64,
     /// Blocks that raft refused.
     pub failures: u64,
@@ -177,12 +177,12 @@ impl<W> Leader<W> {
         self.uncommitted.clear();
     }
 
-    /// Whether it accepts submissions, now or soon.
+    /// Returns whether this orderer is the leader, and so accepts submissions now or soon.
     pub fn leads(&self) -> bool {
         self.epoch.is_some()
     }
 
-    /// While `held`, nothing new is ordered.
+    /// Pauses or resumes ordering. While `held`, nothing new is ordered.
     pub fn hold(&mut self, held: bool) {
         self.held = held;
     }
@@ -304,7 +304,7 @@ impl<W> Leader<W> {
         }
     }
 
-    /// When to call [`tick`](Self::tick).
+    /// Returns the time at which [`tick`](Self::tick) must be called next.
     pub fn deadline(&self) -> Option<Duration> {
         self.cutter.deadline()
     }

@@ -28,17 +28,17 @@ pub enum Work {
     Write(Vec<LedgerBlock>),
     /// Request these headers from a peer, then call [`LedgerSync::headers`] if it answers.
     Headers {
-        /// The first.
+        /// The number of the first block whose header is requested.
         from: u64,
-        /// The last.
+        /// The number of the last block whose header is requested.
         through: u64,
     },
     /// Request these blocks from a peer, then call [`LedgerSync::fetched`] with the first ones, if
     /// it answers.
     Blocks {
-        /// The first.
+        /// The number of the first block to request.
         from: u64,
-        /// The last.
+        /// The number of the last block to request.
         through: u64,
     },
 }
@@ -70,26 +70,26 @@ pub enum FetchError {
     /// Wrong number of headers.
     #[error("it sent {found} headers; expected {expected}")]
     Count {
-        /// The requested number.
+        /// The number of headers that were requested.
         expected: u64,
-        /// The received number.
+        /// The number of headers that the peer sent.
         found: u64,
     },
-    /// They do not follow the last block.
+    /// The peer's headers do not continue the chain from the last block.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// They do not lead to the hash from raft.
+    /// The peer's headers do not lead to the hash that raft has committed.
     #[error("its headers lead to {found}; expected {expected}")]
     Goal {
-        /// From raft.
+        /// The hash that raft has committed.
         expected: Hash,
-        /// From the peer.
+        /// The hash that the peer's headers lead to.
         found: Hash,
     },
     /// A block does not match its header.
     #[error("its block {number} does not match its header")]
     Block {
-        /// The number.
+        /// The number of the mismatched block.
         number: u64,
     },
 }
@@ -164,7 +164,7 @@ pub struct LedgerSync {
     ledger: Option<Tip>,
     /// The end of the chain, according to raft.
     chain: Option<Tip>,
-    /// Consecutive committed blocks.
+    /// Consecutive committed blocks that wait to be written to the ledger.
     queue: VecDeque<LedgerBlock>,
     queue_bytes: usize,
     /// Verified hashes of the blocks after the ledger's last one.

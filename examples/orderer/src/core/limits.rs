@@ -52,11 +52,11 @@ impl Default for Limits {
 pub struct LimitsError {
     /// The name of the limit.
     pub name: &'static str,
-    /// The value.
+    /// The value that is out of range.
     pub value: u64,
-    /// The minimum.
+    /// The smallest allowed value.
     pub least: u64,
-    /// The maximum.
+    /// The largest allowed value.
     pub most: u64,
 }
 

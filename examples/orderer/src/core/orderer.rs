@@ -24,9 +24,9 @@ pub enum OrdererError {
     /// The entry does not continue the chain.
     #[error("the committed entry {index} is not the next block: {source}")]
     Chain {
-        /// The log index.
+        /// The raft log index of the entry with the invalid block.
         index: u64,
-        /// The reason.
+        /// Why the block does not continue the chain.
         source: ChainError,
     },
     /// The ledger belongs to another chain.
@@ -76,7 +76,7 @@ impl<W> Orderer<W> {
         self.ledger_sync.is_complete()
     }
 
-    /// Whether it accepts submissions, now or soon.
+    /// Returns whether this orderer is the leader, and so accepts submissions now or soon.
     pub fn leads(&self) -> bool {
         self.leader.leads()
     }
@@ -113,7 +113,8 @@ impl<W> Orderer<W> {
         self.leader.refused(ticket);
     }
 
-    /// This orderer leads, and has applied everything up to its election.
+    /// Starts leading. Call this once the orderer is elected and has applied everything up to its
+    /// election.
     pub fn leading(&mut self, epoch: Epoch) {
         self.leader.lead(epoch, self.state.tip());
         if self.state.tip().is_none()
@@ -124,7 +125,7 @@ impl<W> Orderer<W> {
         }
     }
 
-    /// This orderer stopped leading.
+    /// Stops leading. Call this when the orderer has lost the leadership.
     pub fn following(&mut self) {
         self.leader.follow();
     }
@@ -214,7 +215,7 @@ impl<W> Orderer<W> {
         self.leader.tick(now, &self.state);
     }
 
-    /// When to call [`tick`](Self::tick).
+    /// Returns the time at which [`tick`](Self::tick) must be called next.
     pub fn deadline(&self) -> Option<Duration> {
         self.leader.deadline()
     }

@@ -36,9 +36,9 @@ pub struct Captured(Vec<Arc<Ids>>);
 /// The result of looking up an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// Not ordered within the window.
+    /// No block within the window has an envelope with this key.
     No,
-    /// In this block.
+    /// The envelope is in the block with this number.
     In(u64),
     /// Another envelope with the same key is in this block.
     Other(u64),

@@ -23,7 +23,7 @@ pub enum LedgerError {
     /// The disk failed.
     #[error("the ledger cannot be {action}")]
     Io {
-        /// The operation.
+        /// The operation that failed.
         action: &'static str,
         /// The cause.
         source: io::Error,
@@ -31,13 +31,13 @@ pub enum LedgerError {
     /// A block is damaged.
     #[error("block {number} of the ledger is damaged")]
     Damaged {
-        /// The number.
+        /// The number of the damaged block.
         number: u64,
     },
     /// There is no such block.
     #[error("the ledger has no block {number}")]
     Missing {
-        /// The number.
+        /// The number of the requested block.
         number: u64,
     },
     /// The new block does not continue the chain.

@@ -18,9 +18,9 @@ use bytes::Bytes;
 
 use crate::core::chain::{Hash, Header, LedgerBlock, Tip};
 
-/// Starts the file.
+/// The magic bytes at the start of a ledger file.
 pub const FILE_HEAD: &[u8; 16] = b"SKEP-LEDGER-0001";
-/// Starts a record.
+/// The magic bytes at the start of each record.
 pub const MAGIC: &[u8; 8] = b"SKORDBLK";
 /// Length of a record's header.
 pub const HEAD_BYTES: usize = 116;
@@ -91,7 +91,7 @@ impl Head {
         })
     }
 
-    /// Whether these bytes match the header.
+    /// Returns whether the checksum of `block` is the one in this header.
     pub fn fits(&self, block: &[u8]) -> bool {
         sum(block) == self.sum
     }

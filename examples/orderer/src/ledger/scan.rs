@@ -43,7 +43,7 @@ pub enum ScanError {
     Damaged {
         /// The block number.
         number: u64,
-        /// The start.
+        /// The offset in the file at which the damaged record starts.
         offset: u64,
     },
 }

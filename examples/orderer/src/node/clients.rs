@@ -45,7 +45,7 @@ pub struct Services {
     pub id: String,
     /// Accepts envelopes.
     pub submissions: Submissions,
-    /// The ledger.
+    /// Reads blocks from the ledger.
     pub reader: Reader,
 }
 

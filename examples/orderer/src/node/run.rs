@@ -54,7 +54,7 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// The first configuration of a new chain.
 #[derive(Clone, Debug)]
 pub struct NewChain {
-    /// The orderers.
+    /// The orderers that the chain starts with.
     pub consenters: Vec<Consenter>,
     /// The limits of blocks.
     pub limits: Limits,
@@ -63,7 +63,7 @@ pub struct NewChain {
 /// The settings of an orderer.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The ID.
+    /// This orderer's ID.
     pub id: String,
     /// Address for other orderers.
     pub addr: String,
@@ -93,9 +93,9 @@ pub enum Stopped {
         "orderer {id} was removed from the chain; its ledger in {dir} is kept. With an empty folder it can be added again"
     )]
     Removed {
-        /// The ID.
+        /// The ID of the removed orderer.
         id: String,
-        /// The folder.
+        /// The folder that still holds its ledger.
         dir: String,
     },
     /// The orderer cannot listen on an address.
@@ -111,7 +111,7 @@ pub enum Stopped {
     /// The ledger cannot be used.
     #[error("{path}: {source}")]
     Ledger {
-        /// The file.
+        /// The path of the ledger file.
         path: String,
         /// The cause.
         source: LedgerError,

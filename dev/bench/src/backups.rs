@@ -235,7 +235,8 @@ impl<'m> Server<'m> {
         Ok(self.machine.sh(&format!("du -sb '{}' | cut -f 1", folder.display()))?.parse()?)
     }
 
-    /// Also frees its disk for the next machine.
+    /// Simulates the loss of the server: kills it and deletes its volumes, which also frees disk
+    /// space for the next machine.
     fn lose(&self) -> anyhow::Result<()> {
         self.machine.0.kill()?;
         Ok(fs::remove_dir_all(self.machine.0.lib_dir().join("docker/volumes"))?)
@@ -269,7 +270,7 @@ impl<'m> Server<'m> {
     }
 }
 
-/// From the text of `/proc/PID/io`.
+/// Parses the bytes that a process has read and written from the text of `/proc/PID/io`.
 fn read_and_written(counters: &str) -> anyhow::Result<[u64; 2]> {
     let field = |name: &str| -> anyhow::Result<u64> {
         let value = counters.lines().find_map(|line| line.strip_prefix(name));

@@ -85,7 +85,7 @@ impl Images {
         Ok(())
     }
 
-    /// One round; without `skepd`, that of the registry.
+    /// Measures one round of deployments. Without `skepd`, the images go through a registry.
     fn measure(&self, skepd: Option<&Path>) -> anyhow::Result<Vec<Deployment>> {
         let insecure: &[&str] = &["--insecure-registry", "10.0.0.0/8"];
         let hosts = DockerHosts::start_with(&[insecure; 4])?;

@@ -54,7 +54,7 @@ struct Measured {
     target: String,
     /// The duration of `skep task ls`.
     seconds: f64,
-    /// The peak memory.
+    /// The peak memory of the `skep task ls` process.
     client_mib: f64,
     /// The follower's peak memory under the listers, above what it had before any list.
     follower_mib: f64,

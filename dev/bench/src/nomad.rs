@@ -35,7 +35,7 @@ const FIRST_PORT: u16 = 4646;
 pub struct Nomad {
     program: PathBuf,
     servers: Vec<Child>,
-    /// Holds the namespace.
+    /// The process that keeps the servers' namespace alive.
     holder: Child,
     namespace: Arc<File>,
     folder: TempDir,
@@ -75,7 +75,7 @@ impl Nomad {
         (0..self.servers.len()).map(api).collect()
     }
 
-    /// Their processes.
+    /// Returns the process IDs of the servers.
     pub fn pids(&self) -> Vec<u32> {
         self.servers.iter().filter_map(Child::id).collect()
     }

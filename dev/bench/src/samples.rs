@@ -112,7 +112,7 @@ async fn measure(what: &str, rounds: usize, cluster: &SkepdCluster) -> anyhow::R
     Ok(())
 }
 
-/// Its tasks use exactly their target.
+/// Builds the spec of an autoscaled service whose tasks use exactly its CPU target.
 fn service(number: u64) -> swarmkit::ServiceSpec {
     let labels = [("skep.autoscale.max", "200"), ("skep.autoscale.cpu", "1")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));

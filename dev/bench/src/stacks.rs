@@ -74,7 +74,8 @@ impl Stacks {
     }
 }
 
-/// Each second service depends on the one before it.
+/// Generates a Compose file with this many services. Every second service depends on the one before
+/// it.
 fn compose_file(services: usize) -> Result<String, std::fmt::Error> {
     let mut text = "services:\n".to_owned();
     for number in 0..services {

@@ -193,7 +193,8 @@ fn move_volume(leader: Machine<'_>, to: Machine<'_>) -> anyhow::Result<Times> {
     })
 }
 
-/// No measurement pays for the writes of the one before, and each finds its files in the cache.
+/// Flushes pending writes and reads all files, so that no measurement pays for the writes of the
+/// one before, and each finds its files in the cache.
 fn settle(machine: Machine<'_>) -> anyhow::Result<()> {
     machine.sh(&format!("sync -f . && tar -C {FOLDER} -c . | wc -c")).map(drop)
 }

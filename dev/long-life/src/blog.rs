@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::workload::{IMAGE, Service, WEB_SERVER, reporting_shell};
 
 pub const SITE: &str = "blog.example.org";
-/// Only [`BlogRelease::WrongPort`] has this name.
+/// A second host name of the blog, which only [`BlogRelease::WrongPort`] has.
 pub const SECOND_SITE: &str = "admin.example.org";
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// These are listed even if they are zero.
+/// The counters that are listed even if they are zero.
 const ALWAYS_COUNTED: [&str; 7] = [
     "rounds",
     "rows acknowledged",

@@ -20,7 +20,7 @@ const SUPERVISOR: &str = r#"umask 077
     until "$0"; do code=$?; echo "skepd exited with $code"; [ $code = 2 ] && break; sleep 2; done"#;
 /// `skep doctor` warns of less than 2 GiB.
 const STATE_GIB: u64 = 4;
-/// Each move leaves a copy of the database.
+/// The disk space for volumes, in GiB. Each move leaves a copy of the database behind.
 const VOLUMES_GIB: u64 = 16;
 /// A container with this label keeps a prune from removing the image, which no registry has.
 const KEEP_LABEL: &str = "keep";
@@ -166,7 +166,8 @@ impl<'a> Machine<'a> {
         command.output().map(|output| output.stdout).unwrap_or_default()
     }
 
-    /// Whether its manager works, and has a leader.
+    /// Returns whether the machine's manager works and has a leader, judging by whether `skep node
+    /// ls` succeeds within 10 s.
     pub fn manager_answers(&self) -> bool {
         self.skep("--timeout 10s node ls --quiet").is_ok()
     }

@@ -100,7 +100,8 @@ impl Operation {
         }
     }
 
-    /// Only then can a loss be blamed on a fault that interrupts the operation.
+    /// Returns whether the operation keeps all tasks when nothing disturbs it. Only then can a loss
+    /// be blamed on a fault that interrupts the operation.
     pub fn keeps_all_tasks(self) -> bool {
         matches!(
             self,
@@ -151,7 +152,8 @@ impl Plan {
         plan
     }
 
-    /// When the time is over, only the scenarios that have begun are finished.
+    /// Returns the next round to run. When the time is over, only the scenarios that have begun are
+    /// finished.
     pub fn next_round(&mut self, is_time_over: bool) -> Option<Round> {
         if self.queued.is_empty() && !is_time_over {
             self.queue_random();

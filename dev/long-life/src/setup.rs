@@ -22,7 +22,8 @@ use crate::{
 /// The arguments of `skep` that build and deploy the blog.
 pub const BLOG_UP: &str = "up --file blog/compose.yaml";
 const STEP_TIMEOUT: Duration = Duration::from_secs(300);
-/// More than the raft log allocates at a time.
+/// The size of the `ballast` file of random bytes. It is more than the raft log allocates at a
+/// time.
 const BALLAST_BYTES: usize = 300_000;
 
 /// The folder that all machines see, and the one for logs.

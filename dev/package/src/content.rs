@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 /// A file to install.
 #[derive(Debug)]
 pub struct InstalledFile {
-    /// Where it goes, without the leading slash.
+    /// The path at which the file is installed, without the leading slash.
     pub path: String,
     /// The permissions.
     pub mode: u32,
@@ -18,7 +18,7 @@ pub struct InstalledFile {
 /// All files.
 #[derive(Debug)]
 pub struct Content {
-    /// In the order of the package.
+    /// The files to install, in the order in which the package lists them.
     pub files: Vec<InstalledFile>,
 }
 
@@ -26,7 +26,7 @@ pub struct Content {
 pub const OPTIONS: &str = "etc/default/";
 /// The systemd units; only the first one starts by itself.
 const UNITS: [&str; 3] = ["skepd", "skep-dashboard", "skep-shutdown"];
-/// Those that have their own file of options.
+/// The systemd units that have their own file of options.
 const CONFIGURED_UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
 /// Where the units in `deploy/` expect the programs.
 const UNIT_PREFIX: &str = "/usr/local/bin/";

@@ -11,7 +11,7 @@ const GLIBC: &str = "GLIBC_";
 /// The system requirements of a package.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Needs {
-    /// As the compiler calls it, such as `x86_64`.
+    /// The CPU architecture as the compiler names it, such as `x86_64`.
     pub architecture: &'static str,
     /// The oldest glibc that has all that is used.
     pub glibc: (u32, u32),
@@ -63,7 +63,7 @@ impl Needs {
     }
 }
 
-/// Each library with the versions that are used of it.
+/// Returns the symbol versions that the program needs from each shared library.
 fn versions<'d>(
     elf: &ElfFile64<'d>,
     data: &'d [u8],

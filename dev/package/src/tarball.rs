@@ -75,7 +75,7 @@ pub fn archive<'f, W: Write>(
     Ok(archive.into_inner()?.finish()?)
 }
 
-/// Without a time, so that the same files make the same package.
+/// Builds a tar header. It has no timestamp, so that the same files make the same package.
 fn header(mode: u32, size: usize) -> Header {
     let mut header = Header::new_gnu();
     header.set_mode(mode);

@@ -20,7 +20,7 @@ const MANAGER_LINK_SHARE: f64 = 0.4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
-    /// `kill -9`.
+    /// A process is killed, as by `kill -9`.
     Kill,
     /// SIGTERM to a daemon, as in an upgrade.
     Terminate,

@@ -269,7 +269,7 @@ impl Plan {
     }
 }
 
-/// One of the choices, which must not be empty.
+/// Picks one of the choices at random. There must be at least one.
 pub(crate) fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
     *choices.choose(rng).expect("there are choices")
 }

@@ -27,7 +27,7 @@ pub struct Storage(Arc<Mutex<State>>);
 
 #[derive(Default)]
 pub struct State {
-    /// By their IDs, which are `id-NAME`.
+    /// The disks by their IDs, which have the form `id-NAME`.
     pub disks: BTreeMap<String, Disk>,
     /// The paths of all calls, except for those that ask for capabilities.
     pub calls: Vec<String>,

@@ -17,7 +17,7 @@ use skep_store::{Store, StoreError, Tx};
 pub const EXITS: &str = "exits";
 /// The tasks of this image fail as soon as they run.
 pub const CRASHES: &str = "crashes";
-/// This image cannot be pulled.
+/// The name of an image that cannot be pulled.
 pub const MISSING: &str = "missing";
 
 /// The simulated behaviour of a swarm's nodes.

@@ -11,7 +11,7 @@ pub enum CommandError {
     /// The program could not be started.
     #[error("cannot run {program}")]
     Run {
-        /// The program.
+        /// The program that could not be run.
         program: String,
         /// The cause.
         source: io::Error,
@@ -21,7 +21,7 @@ pub enum CommandError {
     Failed {
         /// The command line.
         command: String,
-        /// The output.
+        /// The output of the failed command.
         output: String,
     },
 }

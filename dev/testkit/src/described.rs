@@ -68,7 +68,7 @@ impl Described {
         self.0.insert(path.to_owned(), value.to_string());
     }
 
-    /// Whether a field has this value.
+    /// Returns whether any field has this string as its value.
     pub fn has_text(&self, text: &str) -> bool {
         let text = format!("{text:?}");
         self.0.values().any(|value| *value == text)

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::{log_tail::log_tail, network::NetworkHost, wait::until_blocking};
 
-/// Each namespace has its own ports.
+/// MinIO's port. It can be fixed, because each network namespace has its own ports.
 const PORT: u16 = 9000;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

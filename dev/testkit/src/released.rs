@@ -104,12 +104,12 @@ impl Release {
         self.state.name()
     }
 
-    /// Its `skepd`.
+    /// Returns the path of the release's `skepd`.
     pub fn skepd(&self) -> PathBuf {
         self.programs.join("skepd")
     }
 
-    /// Its `skep`.
+    /// Returns the path of the release's `skep`.
     pub fn skep_program(&self) -> PathBuf {
         self.programs.join("skep")
     }

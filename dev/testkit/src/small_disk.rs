@@ -71,7 +71,7 @@ impl FailingDisk {
         (!skipped(refusal)).then(|| FailingDisk { folder: folder.to_owned(), device })
     }
 
-    /// From now on, the device refuses the blocks that it does not have yet.
+    /// Makes the device fail: from now on, it refuses writes to blocks that it does not have yet.
     pub fn fail(&self) {
         run(Command::new("sync").arg("--file-system").arg(&self.folder)).unwrap();
         self.device.fill();

@@ -19,11 +19,11 @@ fn poll_interval(waited: Duration, last_check: Duration) -> Duration {
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: not after {limit:?}; last seen: {last}")]
 pub struct NotInTime {
-    /// The condition.
+    /// A description of the condition that was waited for.
     pub what: String,
     /// The timeout.
     pub limit: Duration,
-    /// The last state.
+    /// The state that the last probe reported.
     pub last: String,
 }
 

@@ -31,9 +31,9 @@ pub struct Measured {
     pub load: &'static str,
     /// Clients that asked at the same time.
     pub clients: usize,
-    /// Requests, or writes.
+    /// The number of requests or writes that were measured.
     pub count: usize,
-    /// Duration.
+    /// How long the measurement took.
     pub seconds: f64,
     /// Median latency.
     pub p50_ms: f64,

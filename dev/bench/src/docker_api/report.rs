@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::measure::Measured;
 use crate::statistics::Summary;
 
-/// Columns of text.
+/// The number of leading columns that hold text. The others hold numbers.
 const TEXT_COLUMNS: usize = 2;
 
 /// All results.

@@ -17,16 +17,16 @@ use crate::{
 /// How the leader fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Its process is killed.
+    /// The leader's process is killed with SIGKILL.
     Killed,
-    /// Its process is asked to stop, and hands over.
+    /// The leader's process gets SIGTERM, and hands its leadership over.
     Stopped,
     /// Its network cable is unplugged: its packets are lost, and no connection is closed.
     Unplugged,
 }
 
 impl Fault {
-    /// For the report.
+    /// Describes the fault for the report.
     pub fn describe(self) -> &'static str {
         match self {
             Fault::Killed => "killed (SIGKILL)",
@@ -45,7 +45,7 @@ pub enum Victims {
         /// Dropped last, because the managers run in it.
         _subnet: Option<Subnet>,
     },
-    /// Its leader is always killed.
+    /// A cluster of Nomad servers. Its only fault is that the leader is killed.
     Nomad(Nomad),
 }
 
@@ -65,7 +65,7 @@ impl Victims {
         Ok(Victims::Skep { cluster, hosts, _subnet: Some(subnet) })
     }
 
-    /// Where writers write.
+    /// Returns the servers that the writers send their writes to.
     pub async fn servers(&self) -> anyhow::Result<Vec<Server>> {
         Ok(match self {
             Victims::Skep { cluster, .. } => {
@@ -86,7 +86,7 @@ impl Victims {
         }
     }
 
-    /// Whether the member at this place says that it leads.
+    /// Returns whether the member with the index `place` reports that it is the leader.
     pub async fn leads(&self, place: usize) -> bool {
         match self {
             Victims::Skep { cluster, .. } => {

@@ -104,7 +104,7 @@ fn cpu_time(process: &Path) -> anyhow::Result<Duration> {
     Ok(itself + children)
 }
 
-/// With the headers of all packets.
+/// Returns the bytes that the process's machine has sent on `eth0`, including packet headers.
 fn sent_bytes(process: &Path) -> anyhow::Result<u64> {
     let interfaces = fs::read_to_string(process.join("net/dev"))?;
     let counters = interfaces.lines().find_map(|line| line.trim().strip_prefix("eth0:"));

@@ -22,7 +22,7 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// Without `skepd`, the engines are the managers.
+    /// Starts a swarm of `count` machines. Without `skepd`, the engines are the managers.
     pub fn start(count: u8, skepd: Option<PathBuf>, has_features: bool) -> anyhow::Result<Swarm> {
         let hosts = DockerHosts::start_untuned(count)?;
         let programs = programs_of(skepd.as_deref());

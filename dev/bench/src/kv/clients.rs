@@ -18,7 +18,7 @@ use tonic::{
 /// The protocol of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP of `kv`.
+    /// The HTTP API of the `kv` example.
     Http,
     /// etcd's v3 API over gRPC.
     Grpc,

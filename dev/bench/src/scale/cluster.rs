@@ -64,7 +64,7 @@ impl Cluster {
         Ok(self.named(name))
     }
 
-    /// Its control sockets and processes; the leader first.
+    /// Returns the control sockets and processes of the managers, the leader's first.
     pub fn target(&self) -> &Target {
         &self.target
     }

@@ -43,7 +43,7 @@ impl Faults {
 /// Workers that freeze, written as `N[,SECONDS]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freeze {
-    /// Number of workers.
+    /// The number of workers to freeze.
     pub workers: usize,
     /// How long they are frozen.
     pub time: Duration,

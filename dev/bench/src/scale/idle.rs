@@ -17,7 +17,7 @@ use crate::{manager::Manager, process::resident_bytes};
 pub struct Idle {
     /// The target's name.
     pub target: String,
-    /// Simulated workers.
+    /// The number of simulated workers.
     pub nodes: usize,
     /// Time until all workers had joined and had a session.
     pub joined_seconds: f64,
@@ -25,7 +25,7 @@ pub struct Idle {
     pub seconds: f64,
     /// How often a worker was marked as down or unknown.
     pub lost_nodes: usize,
-    /// Answered heartbeats.
+    /// The number of heartbeats that were answered.
     pub heartbeats: usize,
     /// CPU time of the leader.
     pub leader_cpu_seconds: f64,

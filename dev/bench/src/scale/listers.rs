@@ -19,9 +19,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Counts of the responses that the listing clients received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Lists {
-    /// Whole lists.
+    /// The number of lists that were received completely.
     pub answered: usize,
-    /// Errors.
+    /// The number of list requests that failed.
     pub failed: usize,
 }
 

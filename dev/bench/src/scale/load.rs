@@ -34,11 +34,11 @@ const IMAGE: &str = "sim:run";
 
 /// A load.
 pub struct Load {
-    /// Simulated workers.
+    /// The number of simulated workers.
     pub nodes: usize,
     /// Tasks over all services.
     pub tasks: usize,
-    /// Services.
+    /// The number of services.
     pub services: usize,
     /// Number of overlay networks that the services use in turn.
     pub networks: usize,
@@ -48,7 +48,7 @@ pub struct Load {
     pub faults: Faults,
     /// How long the nodes are watched after all tasks run.
     pub observe: Duration,
-    /// Timeout.
+    /// The timeout of each wait, such as that for all tasks to run.
     pub limit: Duration,
     /// Number of the round.
     pub round: u32,

@@ -11,11 +11,11 @@ pub struct Measured {
     pub target: String,
     /// Number of the round.
     pub round: u32,
-    /// Simulated workers.
+    /// The number of simulated workers.
     pub nodes: usize,
-    /// Requested tasks.
+    /// The number of tasks that were requested.
     pub tasks: usize,
-    /// Services.
+    /// The number of services.
     pub services: usize,
     /// Overlay networks that the services used in turn.
     pub networks: usize,

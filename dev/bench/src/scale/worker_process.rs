@@ -57,7 +57,7 @@ impl WorkerProcesses {
         Ok(all)
     }
 
-    /// Their process IDs.
+    /// Returns the IDs of the processes that simulate the workers.
     pub fn pids(&self) -> Vec<u32> {
         self.steady.iter().chain(&self.freezing).map(WorkerProcess::pid).collect()
     }

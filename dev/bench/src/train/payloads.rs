@@ -10,7 +10,7 @@ use crate::{
     objects::{Client, HttpApi, Server},
 };
 
-/// One client, and a burst of them.
+/// The numbers of concurrent clients to train with: a single one, and a burst.
 const CLIENTS: [usize; 2] = [1, 24];
 const CONNECTIONS: usize = 3;
 const REPLACEMENTS_PER_WORKER: usize = 25;

@@ -95,7 +95,7 @@ impl Up {
     }
 }
 
-/// One round of all steps; without `skepd`, that of Compose.
+/// Measures one round of all steps. Without `skepd`, it measures Docker Compose.
 fn measure(skepd: Option<&Path>) -> anyhow::Result<Vec<Timeline>> {
     let hosts = DockerHosts::start(1)?;
     let host = &hosts.hosts()[0];

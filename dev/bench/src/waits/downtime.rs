@@ -52,7 +52,8 @@ fn missing_image(swarm: &Swarm<'_>, registry: &Registry) -> anyhow::Result<f64> 
     Ok(Timestamp::now().duration_since(time(swarm, &old, "FinishedAt")?).as_secs_f64())
 }
 
-/// With few attempts, the old container stays in the history of its slot.
+/// Updates the service to `image`. The long restart delay allows only few attempts, so the old
+/// container stays in the history of its slot.
 fn update(swarm: &Swarm<'_>, image: &str) -> anyhow::Result<()> {
     let options = "--detach --no-resolve-image --restart-delay 15s";
     swarm.docker(0, &format!("service update {options} --image {image} {SERVICE}")).map(drop)

@@ -22,7 +22,7 @@ use crate::{
 /// An event, by its name in reports.
 type Event = (&'static str, fn(&mut Swarm<'_>) -> anyhow::Result<Wait>);
 
-/// Each one begins where the last has ended.
+/// The events to measure, in order. Each starts from the state that the previous one left.
 const EVENTS: [Event; 6] = [
     ("deploy", |swarm| swarm.deploy()),
     ("update", |swarm| swarm.update()),

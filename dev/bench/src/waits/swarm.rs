@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REST: Duration = Duration::from_secs(3);
 
 pub struct Swarm<'s> {
-    /// Those that run.
+    /// The hosts that are running.
     pub hosts: &'s [DockerHost],
     /// `None` for stock managers.
     skepd: Option<&'s Path>,

@@ -25,9 +25,9 @@ const REMOVERS: usize = 64;
 
 /// A load on one target.
 pub struct Load<'a> {
-    /// The target.
+    /// The cluster under test.
     pub target: &'a Target,
-    /// Its managers, which the writers use in turn.
+    /// The target's managers, which the writers use in turn.
     pub managers: &'a [Server],
     /// Type of the created objects.
     pub kind: Kind,
@@ -40,9 +40,9 @@ pub struct Load<'a> {
 pub struct Measured {
     /// The target's name.
     pub target: String,
-    /// Concurrent writers.
+    /// The number of concurrent writers.
     pub writers: usize,
-    /// Created objects.
+    /// The number of objects that were created.
     pub creates: usize,
     /// Time from the first call to the last answer.
     pub elapsed_seconds: f64,

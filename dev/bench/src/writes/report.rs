@@ -30,9 +30,9 @@ pub struct Report {
 /// Memory of one process.
 #[derive(Clone, Debug, Serialize)]
 pub struct Memory {
-    /// The target.
+    /// The name of the target that the process belongs to.
     pub target: String,
-    /// The process.
+    /// The ID of the measured process.
     pub pid: u32,
     /// Peak resident memory.
     pub peak_bytes: u64,

@@ -34,7 +34,7 @@ const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
 #[derive(Clone)]
 pub struct Observer {
-    /// Where the machines reach it.
+    /// The URL at which the machines reach the observer.
     pub url: String,
     pub record: Arc<Mutex<Record>>,
     pub journal: Arc<Journal>,

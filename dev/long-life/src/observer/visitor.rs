@@ -28,7 +28,7 @@ pub fn client(site: &str, addr: Ipv4Addr, ca: &[u8]) -> reqwest::Result<Client> 
         .build()
 }
 
-/// Never returns.
+/// Requests the site again and again, and records each answer in the observer. Never returns.
 pub async fn visit(
     client: Client,
     service: Service,

@@ -41,7 +41,8 @@ impl Operator<'_, '_> {
         self.check_healing("the blog dies");
     }
 
-    /// Whether a message has said so, and no later one that it is resolved.
+    /// Waits for a message that reports the blog's wrong port, with no later one that resolves it.
+    /// Returns whether there is one within `MESSAGE_TIMEOUT`.
     fn wait_for_wrong_port_message(&self) -> bool {
         let deadline = Instant::now() + MESSAGE_TIMEOUT;
         loop {

@@ -19,7 +19,7 @@ pub struct Running {
     operation: Operation,
     command: Child,
     started_at: SystemTime,
-    /// Those that the repository had before.
+    /// The snapshots that the backup repository had before the operation.
     snapshots: BTreeSet<OsString>,
 }
 

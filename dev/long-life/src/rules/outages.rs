@@ -42,13 +42,15 @@ pub fn report(outage: Outage, record: &Record, now: SystemTime) -> Report {
     }
 }
 
-/// Whether an item is about the blog's second name alone.
+/// Returns whether an item names the blog's second host name and not its first. Only the release
+/// with the wrong port has the second name.
 pub fn is_about_wrong_port(item: &Value) -> bool {
     let what = text(item, "what");
     what.contains(blog::SECOND_SITE) && !what.contains(blog::SITE)
 }
 
-/// Whether an item may be about an outage that lasts.
+/// Returns whether an item may be about an ongoing outage: it has not ended, and is not about the
+/// wrong port.
 fn may_be_about_outage(item: &Value) -> bool {
     !is_about_wrong_port(item) && item["ended_at"].is_null()
 }

@@ -18,7 +18,7 @@ pub const DUMPED_VOLUME: &str = "blog_data";
 #[derive(Clone, Debug)]
 pub struct Application {
     pub service: &'static str,
-    /// As in `skep backup status`.
+    /// The names of the application's data, as `skep backup status` shows them.
     pub names: Vec<&'static str>,
     /// Whether it works only on data of one moment. Its backups then stop or pause it.
     pub is_stopped: bool,

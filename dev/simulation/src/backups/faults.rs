@@ -159,7 +159,7 @@ impl History {
         self.remove_damage().await
     }
 
-    /// As the manual says: repair the repository, and check it.
+    /// Removes the damage as the manual says: repairs the repository, and checks it.
     async fn remove_damage(&mut self) -> Result<(), Violation> {
         let storage = self.storage().clone();
         storage.state().stored.retain(|stored| !stored.is_damaged);

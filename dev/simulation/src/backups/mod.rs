@@ -159,7 +159,8 @@ impl History {
         self.check_verdicts().await
     }
 
-    /// Each of the next 24 full hours. The cleanup of 05:30 runs beside the backups of 06:00.
+    /// Steps through each of the next 24 full hours. The cleanup of 05:30 runs beside the backups
+    /// of 06:00.
     async fn hourly_day(&mut self) -> Result<(), Violation> {
         for _ in 0..24 {
             self.skip_to((self.now() / HOUR + 1) * HOUR);

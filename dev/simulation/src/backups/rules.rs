@@ -202,7 +202,8 @@ impl History {
     }
 }
 
-/// Whether `skep backup status` gives the user no reason to worry about this data.
+/// Returns whether `skep backup status` shows all data of the application as saved, and every
+/// volume backup of it as OK.
 fn is_shown_as_ok(
     application: &Application,
     statuses: &[BackupStatus],

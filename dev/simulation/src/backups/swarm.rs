@@ -29,7 +29,7 @@ pub const NODES: [&str; 2] = ["node1", "node2"];
 /// A task has begun or ended.
 #[derive(Debug)]
 pub enum Event {
-    /// With the data that it has found.
+    /// A task has started, and has found this data.
     Start {
         service: String,
         found: Vec<Content>,

@@ -29,7 +29,7 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long it may take until a clone that is gone is no longer named.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Longer than any history.
+/// A duration that stands for "forever": it is longer than any history.
 const FOR_EVER: Duration = Duration::from_secs(3_600);
 
 struct History<'a> {

@@ -55,7 +55,7 @@ fn privileges(task: &Task) -> Vec<String> {
     mounts.chain(container.capability_add.iter().map(|name| format!("capability={name}"))).collect()
 }
 
-/// While the user has no rights, no service gets an image that it does not have already.
+/// Checks that no service gets an image that it does not have already while the user has no rights.
 fn revocation(change: &Change) -> Result<(), Violation> {
     let has_rights = |tables: &Tables| {
         let user = users::user(tables, USER).ok().flatten().unwrap_or_default();
@@ -77,7 +77,8 @@ fn revocation(change: &Change) -> Result<(), Violation> {
     Ok(())
 }
 
-/// No service outside of the user's stack is written, and none leaves or enters it.
+/// Checks that no service outside of the user's stack is written, and that none leaves or enters
+/// it.
 fn isolation(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Service>() {
         let Some(new) = new.filter(|new| old.is_none_or(|old| old.spec != new.spec)) else {

@@ -56,7 +56,8 @@ pub fn check(world: &World) -> Result<(), Violation> {
     check_stack(tables)
 }
 
-/// Each machine is ready and has its role, and all managers are voters that have caught up.
+/// Checks that each machine is ready and has its role, and that all managers are voters that have
+/// caught up.
 fn check_members(world: &World, tables: &skep_store::View) -> Result<(), Violation> {
     let leader = world
         .leader()

@@ -33,7 +33,7 @@ pub struct Https {
     proxy_nodes: BTreeSet<String>,
 }
 
-/// Only the proxy has a mount in these histories.
+/// Returns whether the task is a proxy's. In these histories, only the proxy has a mount.
 fn is_proxy(task: &Task) -> bool {
     container(task.spec.as_deref()).is_some_and(|container| !container.mounts.is_empty())
 }
@@ -60,7 +60,8 @@ impl Https {
     }
 }
 
-/// No history lasts an hour, and no certificate becomes due in one.
+/// Checks the orders that the CA has received. No history lasts an hour, and no certificate becomes
+/// due for renewal in one.
 fn check_orders(ca: &SimulatedCa) -> Result<(), Violation> {
     let (orders, renewals) = (ca.orders.lock(), ca.renewals.lock());
     let (mut failed, mut issued) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());

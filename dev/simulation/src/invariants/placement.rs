@@ -67,7 +67,8 @@ pub fn meets_constraints(node: &Node, task: &Task) -> bool {
         || zone.is_none_or(|zone| zone != AVOIDED_ZONE)
 }
 
-/// Whether an active worker can take a task.
+/// Returns whether an active worker can take a task: it meets the constraints, has enough free
+/// memory, and has no task with a host port if this task needs one.
 pub fn has_room(tables: &Tables, node: &Node, task: &Task) -> bool {
     let has_host_port =
         |task: &Task| ports(task.endpoint.as_deref(), PublishMode::Host).next().is_some();

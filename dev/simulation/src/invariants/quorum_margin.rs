@@ -70,7 +70,8 @@ impl QuorumMargin {
     }
 }
 
-/// If a member cannot store the leader's entries, the time in which that must be noticed.
+/// Returns the time within which the leader must notice that a member cannot store its entries,
+/// because it is down, cut off or has a hung disk. Returns `None` for a healthy member.
 fn fault(world: &World, leader: &Machine, member: Option<&Machine>) -> Option<Duration> {
     let Some(member) = member.filter(|member| member.is_running()) else {
         return Some(SILENCE_NOTICED);

@@ -14,7 +14,7 @@ use crate::{Violation, operator::ledger::Ledger};
 
 #[derive(Default)]
 pub struct Sticky {
-    /// By the name of the service and the slot.
+    /// The node that each slot must stay on, by service name and slot number.
     nodes: BTreeMap<(String, u64), String>,
 }
 

@@ -29,7 +29,7 @@ use crate::{
     world::{HostId, World},
 };
 
-/// Longer than the leader waits for a machine.
+/// The duration of a reboot that takes longer than the leader waits for a machine.
 const LONG_REBOOT: Duration = Duration::from_secs(660);
 
 pub struct Computer {

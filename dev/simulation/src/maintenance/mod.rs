@@ -82,7 +82,8 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
     history.patch_run()
 }
 
-/// Each has its own registry, because a check asks one that is down for no further tag.
+/// Returns the image tag of a service. Each service has its own registry, because a check asks a
+/// registry that is down for no further tag.
 fn tag(service: &str) -> String {
     format!("{}.example.org/app:1", service.replace('_', "-"))
 }

@@ -19,7 +19,7 @@ use super::{
     specs,
 };
 
-/// One of the calls that apply to some service.
+/// Picks a random call among those that apply to some service.
 pub fn random_call(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
     let mut calls = Vec::new();
     for service in tables.all::<Service>().filter(|service| !specs::is_of_stack(service)) {

@@ -150,7 +150,7 @@ pub fn repair(spec: &mut ServiceSpec, revision: u32) {
     set_image(spec, revision, WORKING_SCRIPTS[0]);
 }
 
-/// Whether tasks with this spec fail.
+/// Returns whether the spec's script makes its tasks fail or exit with a code other than 0.
 pub fn is_failing(spec: Option<&TaskSpec>) -> bool {
     script::Script::of(spec).is_ok_and(|script| script.fail.is_some() || script.exit != 0)
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::plan::pick;
 
-/// More services would only make histories slower.
+/// The maximum number of services. More would only make histories slower.
 const SERVICES_MAX: usize = 7;
 
 /// The call for an operation, if there is something to apply it to. `number` is new each time.

@@ -31,7 +31,8 @@ use super::{
 };
 use crate::{Violation, one_leader::TICK};
 
-/// Longer than the progress deadline of a deployment.
+/// How long to wait for the outcome of a deployment. It is longer than a deployment's progress
+/// deadline.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The message of a command that was refused and has changed nothing.
@@ -194,7 +195,7 @@ impl Swarm {
             .map_err(|status| refusal(status.message()))
     }
 
-    /// Without a number, it undoes the last deployment.
+    /// Rolls the stack back to the deployment `number`. With 0, it undoes the last deployment.
     pub async fn roll_back(&self, number: u64, is_undo: bool) -> Result<DeploymentPlan, Refusal> {
         let source = Some(Source::RollbackTo(number));
         self.submit(DeploymentRequest {

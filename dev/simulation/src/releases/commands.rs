@@ -226,7 +226,8 @@ impl History {
         self.conclude(versions).await
     }
 
-    /// For a deployment of these services that has worked.
+    /// Waits until the swarm has settled after a successful deployment of these services, and
+    /// updates the model.
     async fn conclude(&mut self, versions: &Versions) -> Result<(), Violation> {
         let model = &mut self.model;
         model.down.retain(|key| !versions.contains_key(key));

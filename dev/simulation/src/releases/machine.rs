@@ -56,10 +56,10 @@ pub struct Machine {
 
 #[derive(Default)]
 struct State {
-    /// Those that exist, each with its mark.
+    /// The volumes that exist, by name, each with its data mark.
     volumes: BTreeMap<String, Option<DataMark>>,
     transfers: BTreeMap<u64, Files>,
-    /// By the ID of the task.
+    /// What each task started with, by task ID.
     tasks: BTreeMap<String, Start>,
     unchecked: Vec<Start>,
 }

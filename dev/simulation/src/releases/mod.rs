@@ -34,7 +34,7 @@ struct History {
     rng: StdRng,
     swarm: Swarm,
     model: Model,
-    /// The newest last.
+    /// The services' versions in each commit of the project, oldest first.
     commits: Vec<Versions>,
     has_canary: bool,
     /// Whether one pipeline makes all deployments, each from a fresh clone or an export.
@@ -110,7 +110,7 @@ impl History {
         Ok(())
     }
 
-    /// In a third of the cases, the leader changes within the next seconds.
+    /// In a third of the calls, makes the leader change within the next seconds.
     async fn disturb(&mut self) {
         if self.rng.random_ratio(1, 3) {
             sleep(self.rng.random_range(Duration::ZERO..Duration::from_secs(4))).await;

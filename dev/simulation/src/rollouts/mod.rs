@@ -36,7 +36,7 @@ const QUIET_TIME: Duration = Duration::from_millis(2500);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The mean time from a command to the next one or to a kill, if one of these interrupts it.
 const INTERRUPTION_DELAY: Duration = Duration::from_millis(1200);
-/// Longer than a worker may be silent.
+/// How long the leader is stalled. It is longer than a worker may be silent.
 const STALL_TIME: Duration = Duration::from_secs(20);
 
 pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation> {

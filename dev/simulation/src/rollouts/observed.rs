@@ -69,7 +69,8 @@ impl Observed {
         self.serving.values().filter(|image| *image == self.image()).count()
     }
 
-    /// Whether the service is as its spec says.
+    /// Returns whether the service is as its spec says: its release works, it has no canary and no
+    /// unfinished update, and exactly the wanted number of tasks serve, all with the spec's image.
     pub fn is_healthy(&self) -> bool {
         self.release().works()
             && !self.has_canary()

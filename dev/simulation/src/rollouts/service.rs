@@ -29,7 +29,7 @@ pub enum Release {
     Slow,
     /// The image cannot be pulled.
     Missing,
-    /// No node has the memory.
+    /// A release that needs more memory than any node has.
     TooLarge,
     /// The health check never passes.
     Unhealthy,

@@ -23,7 +23,7 @@ type Result<T> = std::result::Result<T, HttpsError>;
 pub const UNKNOWN_NAME: &str = "unknown.example.org";
 
 pub struct SimulatedCa {
-    /// One for each worker.
+    /// The proxy of each worker.
     pub nodes: Vec<ProxyNode>,
     /// From this time on it is only slow, so that the swarm can converge.
     pub fails_until: Duration,

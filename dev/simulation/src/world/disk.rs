@@ -36,7 +36,7 @@ type Files = BTreeMap<PathBuf, (u64, Vec<u8>)>;
 enum PowerFailure {
     NotPlanned,
     AtNextOperation(Survival),
-    /// With the files before that operation.
+    /// The power fails during the current operation. Holds the files as they were before it.
     DuringOperation(Survival, Files),
     Happened,
 }

@@ -50,7 +50,7 @@ pub enum Program {
 pub struct Machine {
     pub host: Host,
     pub program: Program,
-    /// Its program has been started, and not stopped since.
+    /// Whether the machine's program has been started, and not stopped since.
     pub is_started: bool,
     /// Whether the machine is gone, and will never run again.
     pub is_lost: bool,
@@ -96,7 +96,7 @@ impl Machine {
         matches!(self.program, Program::Daemon(_))
     }
 
-    /// Whether its process runs.
+    /// Returns whether the machine's program is started and not stalled.
     pub fn is_running(&self) -> bool {
         self.is_started && !self.host.is_stalled
     }
@@ -124,7 +124,7 @@ pub struct World {
     pub network: SharedNetwork,
     pub plugin: plugins::UnreliablePlugin,
     pub registry: registry::Registry,
-    /// Only histories about HTTPS have one.
+    /// The simulated ACME certificate authority. Only histories about HTTPS have one.
     pub ca: Option<Arc<acme::SimulatedCa>>,
     now: Duration,
     is_busy: bool,

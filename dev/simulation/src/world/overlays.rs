@@ -24,7 +24,7 @@ pub struct Overlays(Mutex<State>);
 struct State {
     /// The addresses in the last message of the session.
     offered: BTreeMap<String, String>,
-    /// Those that it has withdrawn, and when.
+    /// The addresses that the session no longer offers, each with the time of its withdrawal.
     withdrawn: BTreeMap<String, (String, Instant)>,
     /// The addresses of the networks that exist.
     created: BTreeMap<String, String>,

@@ -24,7 +24,7 @@ pub struct ProxyNode(Arc<Mutex<State>>);
 
 #[derive(Default)]
 pub struct State {
-    /// Empty until the node gets one.
+    /// The proxy's configuration file. Empty until the node gets one.
     pub file: Vec<u8>,
     digest: Bytes,
     /// The answers by token. A real node forgets them after a minute.

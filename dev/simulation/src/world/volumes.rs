@@ -27,7 +27,7 @@ pub struct Disk(Arc<Mutex<Content>>);
 
 #[derive(Default)]
 struct Content {
-    /// 0 if there is no volume.
+    /// The number of the last write to the volume, or 0 if there is no volume.
     last_write: u64,
     mark: Option<DataMark>,
     is_in_use: bool,

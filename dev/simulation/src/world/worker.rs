@@ -30,7 +30,8 @@ pub struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    /// With a load, it also reports usage, and with a disk its volume.
+    /// Creates a simulated worker. With a `load` it also reports usage, and with a `disk` its
+    /// volume.
     pub fn new(load: Option<Load>, disk: Option<Disk>, proxy: Option<ProxyNode>) -> WorkerProcess {
         WorkerProcess { fleet: Arc::default(), load, disk, proxy, overlays: Arc::default() }
     }

@@ -36,7 +36,7 @@ use crate::{
     wait::NotInTime,
 };
 
-/// Required programs.
+/// The programs that must be installed to start Docker hosts.
 const PROGRAMS: &[&str] =
     &["dockerd", "docker", "containerd", "iptables", "ip", "nsenter", "unshare", "busybox"];
 
@@ -149,7 +149,8 @@ impl DockerHosts {
         self.dir.path()
     }
 
-    /// Their subnet, for the address of this process in it, and for adding hosts without an engine.
+    /// Returns the hosts' subnet, which gives this process's address in it and can add hosts
+    /// without an engine.
     pub fn subnet(&mut self) -> &mut Subnet {
         &mut self.subnet
     }

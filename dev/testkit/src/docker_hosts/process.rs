@@ -42,7 +42,7 @@ impl HostProcess {
         Ok(HostProcess { parent, pid, log: log.into() })
     }
 
-    /// Its ID in this process's namespace.
+    /// Returns the process's ID, as seen from the PID namespace of the test.
     pub fn pid(&self) -> u32 {
         self.pid.as_raw_nonzero().get().unsigned_abs()
     }

@@ -11,7 +11,7 @@ pub use subnet::{NetworkHost, Subnet};
 
 use crate::{command::CommandError, requirements};
 
-/// Required programs.
+/// The programs that must be installed to create network namespaces.
 const PROGRAMS: &[&str] = &["iptables", "ip", "nsenter"];
 
 /// Why the network could not be created or changed.

@@ -28,7 +28,7 @@ pub type Files = BTreeMap<String, String>;
 pub const TARGETS: [&str; 4] = [CONFIG, RULES, DATA, FILE];
 const CONFIG: &str = "/etc/app";
 const RULES: &str = "/etc/rules";
-/// Git ignores it.
+/// The mount target of the data folder, which Git ignores.
 const DATA: &str = "/data";
 const FILE: &str = "/config/app.yml";
 const FOLDER_NAMES: [&str; 5] = ["conf", "rules", "data", "store", "more"];
@@ -61,13 +61,14 @@ pub trait Tool {
 pub struct Counts {
     /// The deployments that were compared.
     pub comparisons: usize,
-    /// Those that were refused.
+    /// The number of deployments that were refused.
     pub refusals: usize,
 }
 
 struct History<'t> {
     random: StdRng,
-    /// Each pair has Compose's first, and then Skep's.
+    /// The two tools that are compared. In this and the other pairs, Compose's entry is first and
+    /// Skep's second.
     tools: [&'t mut dyn Tool; 2],
     projects: [Project; 2],
     is_running: bool,

@@ -10,9 +10,9 @@ use super::Files;
 /// A bind mount of a path of the project.
 #[derive(Clone, Debug)]
 pub struct Mount {
-    /// In the project's folder.
+    /// The mount's source, relative to the project's folder.
     pub path: &'static str,
-    /// In the container.
+    /// The mount's path in the container.
     pub target: &'static str,
     /// Whether it has `:ro`.
     pub is_read_only: bool,
@@ -21,11 +21,11 @@ pub struct Mount {
 /// One copy of a project.
 #[derive(Clone, Debug)]
 pub struct Project {
-    /// Absolute.
+    /// The absolute path of the project's folder.
     pub folder: PathBuf,
     /// The key of its service.
     pub service: &'static str,
-    /// They keep their order and their targets.
+    /// The bind mounts. Their order and their targets never change.
     pub mounts: Vec<Mount>,
 }
 

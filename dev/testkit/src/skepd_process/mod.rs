@@ -42,10 +42,10 @@ pub const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 /// Why a daemon failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SkepdError {
-    /// Its folder, log or address could not be created.
+    /// The daemon's folder, log or address could not be created.
     #[error("cannot prepare skepd {name}")]
     Prepare {
-        /// The daemon.
+        /// The daemon's name.
         name: String,
         /// The cause.
         source: io::Error,
@@ -61,7 +61,7 @@ pub enum SkepdError {
     /// The daemon was not ready in time.
     #[error("skepd {name}: {source}\n--- end of its log\n{log}")]
     NotInTime {
-        /// The daemon.
+        /// The daemon's name.
         name: String,
         /// The condition that was not met.
         source: NotInTime,
@@ -71,11 +71,11 @@ pub enum SkepdError {
     /// The daemon refused a call.
     #[error("skepd {name} refused to {doing}: {source}")]
     Refused {
-        /// The daemon.
+        /// The daemon's name.
         name: String,
-        /// The operation.
+        /// The operation that was refused, such as "join a cluster".
         doing: &'static str,
-        /// The answer.
+        /// The status that the daemon answered with.
         source: Box<Status>,
     },
 }

@@ -30,11 +30,11 @@ pub enum CpuTarget {
 /// The policy for a scheduled job that becomes due while its previous run has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overlap {
-    /// No run starts for it.
+    /// The run that is due is skipped, and the previous one continues.
     Skip,
-    /// The run is stopped, and the next one starts.
+    /// The previous run is stopped, and the one that is due starts.
     Replace,
-    /// The next run starts when this one has ended.
+    /// The run that is due starts when the previous one has ended.
     Queue,
 }
 

@@ -49,7 +49,7 @@ fn tables() -> String {
     };
     let mut text = String::new();
     for (heading, prefix) in SECTIONS {
-        writeln!(text, "## {heading}\n\n| fields | support | | `skep up` |\n|---|---|---|---|")
+        writeln!(text, "## {heading}\n\n| fields | compared with `docker stack deploy` | note | `skep up`, if different |\n|---|---|---|---|")
             .unwrap();
         let fields = FIELDS.iter().filter(|field| section(field) == Some(heading));
         for (support, names) in rows(fields, prefix) {

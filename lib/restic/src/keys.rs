@@ -16,7 +16,8 @@ use crate::{
 /// Slows down a node that guesses the operator's password from its own. Another number would add a
 /// further key to each repository.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-/// restic first measures the machine for some seconds, and an interrupted `init` leaves a key.
+/// The timeout of the commands that add a key. It is long, because restic first calibrates its key
+/// derivation, and an interrupted `init` leaves a key behind.
 const NEW_KEY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A repository that takes writes.

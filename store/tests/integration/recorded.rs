@@ -1,5 +1,5 @@
 //! Tests with log entries and a snapshot recorded from a stock Docker Engine: they must give the
-//! same state here, and encode to the same bytes.
+//! same state here, and encode to equal messages.
 
 use std::sync::LazyLock;
 
@@ -74,7 +74,7 @@ fn assert_written_again(message: &str, recorded: &[u8], ours: &[u8]) {
 }
 
 #[test]
-fn every_recorded_entry_encodes_to_the_same_bytes() {
+fn every_recorded_entry_encodes_to_an_equal_message() {
     let mut same_bytes = 0;
     let mut all = 0;
     for log in [THREE_MANAGERS, ONE_MANAGER] {

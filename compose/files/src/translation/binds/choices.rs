@@ -59,7 +59,7 @@ impl Choices {
         choices
     }
 
-    /// Returns the paths of an option.
+    /// Returns the paths that were given to an option of `skep up`, such as `keep`.
     pub fn of(&self, option: &str) -> impl Iterator<Item = &Path> {
         self.0.iter().filter(move |(name, _)| *name == option).map(|(_, path)| path.as_path())
     }

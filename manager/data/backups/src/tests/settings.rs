@@ -105,7 +105,7 @@ fn holders_count_until_both_the_password_and_the_keys_of_the_storage_have_change
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_without_an_access_changes_only_the_settings() {
+async fn replacing_the_repository_without_a_url_changes_only_its_settings() {
     let swarm = Swarm::with_backup().await;
     let settings = RepositorySettings { cleanup_schedule: "off".into(), ..Default::default() };
     let request = AddRepositoryRequest { access: None, settings: Some(settings), replace: true };

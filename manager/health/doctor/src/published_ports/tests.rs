@@ -100,7 +100,7 @@ async fn only_a_port_that_is_blocked_is_a_problem() {
 }
 
 #[tokio::test]
-async fn a_message_does_not_offer_to_restart_docker() {
+async fn a_notification_omits_the_docker_restart_that_doctor_offers() {
     let (found, _) = check(vec![proxy()], &["a"], report_of(Cause::NatRulesMissing, true)).await;
     assert_eq!(found[0].command_lines(), ["systemctl restart docker"]);
     let advice = safe_advice::of(&found[0]);

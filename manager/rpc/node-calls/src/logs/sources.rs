@@ -200,7 +200,7 @@ impl Sources {
         self.reannounced.get(node).copied()
     }
 
-    /// All ids of repeated announcements.
+    /// Returns the last ID of each node to which the subscription was announced again.
     pub fn ids_given(&self) -> impl Iterator<Item = &Id> {
         self.reannounced.values()
     }

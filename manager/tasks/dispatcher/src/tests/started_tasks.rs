@@ -259,7 +259,7 @@ async fn a_start_continues_when_a_later_leader_sends_another_form() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_waits_for_its_final_form_can_be_stopped() {
+async fn a_task_that_is_held_until_the_engine_has_its_final_spec_can_be_stopped() {
     let mut scene = Scene::new().await;
     let [task, ..] = with_additions();
     scene.assign(task).await;

@@ -51,7 +51,7 @@ fn a_text_is_told_once_and_a_new_one_not_too_often() {
 }
 
 #[test]
-fn only_as_many_as_were_helped_move_and_the_rest_is_not_told_again() {
+fn freed_resources_place_only_the_tasks_that_fit_and_the_rest_get_no_new_status() {
     let mut cluster = Cluster::of([node("n1")]);
     (1..=4).for_each(|slot| cluster.put(whole(&format!("web.{slot}"))));
     let told = |name: &str| format!("{name} waits: {FULL}");

@@ -21,7 +21,7 @@ use skep_node::{
     config::manager_addr,
     control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
-    logging, metrics,
+    metrics,
     node::NewClusterOptions,
 };
 use tokio::{
@@ -77,7 +77,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
             (options.daemon.log_format, &options.daemon.log_level)
         }
     };
-    let logger = match logging::install(format, level) {
+    let logger = match skep_logging::install(format, level) {
         Ok(logger) => logger,
         Err(error) => {
             errln!("skepd: {error}");

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use skep_backups::state::BackupOptions;
 use skep_engine::socket_mounts::helper;
 use skep_input::{InvalidValue, trimmed};
-use skep_node::{config::MANAGER_PORT, logging::LogFormat};
+use skep_logging::LogFormat;
+use skep_node::config::MANAGER_PORT;
 
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";

@@ -20,7 +20,6 @@ pub mod daemon;
 pub mod diagnosis;
 pub mod engine;
 pub mod leader;
-pub mod logging;
 pub mod metrics;
 pub mod node;
 pub mod request_path;

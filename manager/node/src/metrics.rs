@@ -17,6 +17,7 @@ use prometheus_client::{
 use skep_allocator::AllocatorStatus;
 use skep_backups::state::ScheduleState;
 use skep_diagnosis::certificates::root_end;
+use skep_logging::failures;
 use skep_proto::{
     skep::GetRaftStatusResponse,
     swarmkit::{Config, Network, Secret, Service, Task, TaskState, node_status},
@@ -31,7 +32,6 @@ use self::format::Format;
 use crate::{
     daemon::{Daemon, State},
     leader::LeaderServices,
-    logging::failures,
 };
 
 /// Maximum concurrent connections; Prometheus needs one.

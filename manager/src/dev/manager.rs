@@ -16,7 +16,8 @@ use skep_ca::{
     key_file::KeyFileState,
 };
 use skep_client::backend::Backend;
-use skep_node::{logging::LogFormat, node::NodeFiles};
+use skep_logging::LogFormat;
+use skep_node::node::NodeFiles;
 use skep_proto::{
     skep::{
         DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest,

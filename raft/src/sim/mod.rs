@@ -24,7 +24,7 @@
 pub(crate) mod delivery;
 mod driver;
 #[cfg(test)]
-mod elections;
+mod election_tests;
 mod event;
 mod faults;
 pub mod invariants;

@@ -61,15 +61,13 @@ fn the_shipped_programs_have_no_test_features() {
     assert!(tree.contains("tokio v") && found.is_empty(), "{found:#?}");
 }
 
-/// A crate is compiled on one core, and again after each change in it. Comments and blank lines
-/// cost no time, so they do not count.
+/// A crate is compiled on one core, and again after each change in it.
 #[test]
 fn no_crate_is_too_large_to_build_quickly() {
-    const LINES_MAX: usize = 12_500;
+    const LINES_MAX: usize = 15_000;
     for one in crates() {
         let sources = one.product_sources();
-        let lines = sources.iter().flat_map(|source| source.text.lines()).map(str::trim);
-        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("//")).count();
+        let lines: usize = sources.iter().map(|source| source.text.lines().count()).sum();
         assert!(lines <= LINES_MAX, "{} has {lines} lines without tests; split it", one.folder);
     }
 }

@@ -10,6 +10,7 @@ use skep_api::ChannelPool;
 use skep_backups::state::ScheduleStatus;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
+use skep_logging::{failures, recent};
 use skep_membership::gossip::GossipPortHolder;
 use skep_objects::time::unix_seconds;
 use skep_proto::skep::{
@@ -25,11 +26,7 @@ use tokio::{
 
 use super::{connections, task_names};
 use crate::{
-    address::AddressStatus,
-    engine::EngineHandle,
-    leader::LeaderServices,
-    logging::{failures, recent},
-    metrics,
+    address::AddressStatus, engine::EngineHandle, leader::LeaderServices, metrics,
     node::RaftAdminService,
 };
 

@@ -1,6 +1,8 @@
 //! Writes log lines to standard error, as text or JSON. A separate thread writes them, so that a
 //! stalled reader blocks nothing.
 
+#![forbid(unsafe_code)]
+
 pub mod failures;
 pub mod recent;
 

@@ -63,12 +63,11 @@ load_with_new_password() {
 
 list_settings() { client -c 'select lower(name) from pg_settings'; }
 
-# Lets the server write the file $1 of its data folder, so that it owns the file. $2 is the content
-# as `dump` has printed it.
+# Lets the server write the file $1 of its data folder, so that it owns the file. The file $2 has the
+# content as `dump` has printed it.
 write_file() {
-  printf '%s\n' 'begin read write;' "copy (select where false) to program :'create';" \
+  printf '%s\n' "\\set content \`cat $2\`" 'begin read write;' "copy (select where false) to program :'create';" \
     "select lo_from_bytea(0, decode(:'content', 'escape')) as id \\gset" \
     "select lo_export(:id, :'name');" 'rollback;' |
-    client -v ON_ERROR_STOP=1 -v name="$1" -v content="$2" \
-      -v create="umask 077; mkdir -p $(dirname "$1"); touch $1"
+    client -v ON_ERROR_STOP=1 -v name="$1" -v create="umask 077; mkdir -p $(dirname "$1"); touch $1"
 }

@@ -28,7 +28,8 @@ pub fn find(format: Format, output: &mut impl BufRead) -> io::Result<Vec<String>
             let reason: Option<String> = pending.take();
             if !is_checked_by_later_statement(statement) {
                 let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-                errors.push(format!("{:.120}{reason}", statement.trim_end_matches(';')));
+                let statement = without_password(statement.trim_end_matches(';'));
+                errors.push(format!("{statement:.120}{reason}"));
             }
         } else if let Some((_, reason)) = text.split_once("ERROR:  ") {
             errors.extend(pending.replace(format!("{reason:.120}")));
@@ -36,6 +37,12 @@ pub fn find(format: Format, output: &mut impl BufRead) -> io::Result<Vec<String>
     }
     errors.extend(pending);
     Ok(errors)
+}
+
+/// Cuts a statement off before the password that it sets, because errors are stored and shown.
+fn without_password(statement: &str) -> &str {
+    let start = statement.to_ascii_lowercase().find(" password ");
+    &statement[..start.unwrap_or(statement.len())]
 }
 
 /// Returns whether an error from [`find`] says that a table of a PostgreSQL dump was there already.
@@ -75,6 +82,13 @@ mod tests {
                 assert_eq!(errors.len(), usize::from(counts), "{output}");
             }
         }
+    }
+
+    #[test]
+    fn the_password_in_a_failed_statement_is_not_shown() {
+        let output = "ERROR:  too short\nSTATEMENT:  alter role current_user PASSWORD 'secret';\n";
+        let errors = find(Format::PostgresServer, &mut output.as_bytes()).unwrap();
+        assert_eq!(errors, ["alter role current_user (too short)"]);
     }
 
     #[test]

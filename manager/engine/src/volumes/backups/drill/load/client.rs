@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{
     super::{CHECK_INTERVAL, config::DUMP_FOLDER, container::Container},
     Step, Stop,
-    dump::queries_name,
+    dump::{Dump, queries_name, write_readable},
     exit_of,
 };
 use crate::volumes::backups::{
@@ -20,10 +20,13 @@ use crate::volumes::backups::{
         rows::{Contents, Question},
     },
 };
+use crate::volumes::streams::blocking;
 
 /// A new database takes as long as its machine and its init scripts need. This only ends the wait
 /// for one that listens somewhere else.
 const START_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The file in the folder of the dump that has the content for `write_file`.
+const SAVED_FILE: &str = "saved-file";
 
 pub struct Client<'c> {
     pub container: &'c Container,
@@ -56,8 +59,14 @@ impl Client<'_> {
         }
     }
 
-    pub async fn write_file(&self, file: &SavedFile) -> Step {
-        self.call("write_file", &[&file.name, &file.lines.join("\n")]).await.map(drop)
+    /// Writes a file into the database's data folder. Its content passes through the folder of the
+    /// dump: it may be a private key, and every user of the machine can read a process's arguments.
+    pub async fn write_file(&self, dump: &Dump, file: &SavedFile) -> Step {
+        let (folder, content) = (dump.folder.clone(), file.lines.join("\n") + "\n");
+        blocking(move || write_readable(&folder.join(SAVED_FILE), content.as_bytes())).await?;
+        self.call("write_file", &[&file.name, &format!("{DUMP_FOLDER}/{SAVED_FILE}")])
+            .await
+            .map(drop)
     }
 
     /// Describes the tables or rows of the dump that the database lacks.

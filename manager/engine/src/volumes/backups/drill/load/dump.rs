@@ -4,7 +4,7 @@ use std::{
     fs::{self, File, Permissions},
     io::{self, BufReader},
     os::unix::fs::{FileExt as _, PermissionsExt as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use super::super::config::DUMP_FOLDER;
@@ -21,6 +21,8 @@ const SEARCH_PATH: &str = "SET search_path = pg_catalog, public;";
 pub struct Dump {
     /// The path of the dump file inside the containers.
     pub path: String,
+    /// The folder on this machine that has the dump, and that the containers mount.
+    pub folder: PathBuf,
     pub format: Format,
     pub notes: Notes,
     pub contents: Contents,
@@ -41,14 +43,12 @@ impl Dump {
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
         file.set_permissions(Permissions::from_mode(0o644))?;
         for question in [Question::CountRows, Question::Exists] {
-            let queries = folder.join(queries_name(question));
-            fs::write(&queries, contents.queries(question))?;
-            fs::set_permissions(queries, Permissions::from_mode(0o644))?;
+            write_readable(&folder.join(queries_name(question)), &contents.queries(question))?;
         }
 
         let notes = Notes::of(path, format)?;
         let path = format!("{DUMP_FOLDER}/{}", skep_restic::catalog::DUMP_FILE);
-        Ok(Dump { path, format, notes, contents })
+        Ok(Dump { path, folder: folder.to_owned(), format, notes, contents })
     }
 
     /// Whether the dump has all accounts, and so all that the image's init scripts create.
@@ -65,4 +65,10 @@ pub fn queries_name(question: Question) -> &'static str {
         Question::CountRows => "count-rows.sql",
         Question::Exists => "find-tables.sql",
     }
+}
+
+/// Writes a file in the folder of the dump, so that the user of the container can read it.
+pub fn write_readable(path: &Path, content: &[u8]) -> io::Result<()> {
+    fs::write(path, content)?;
+    fs::set_permissions(path, Permissions::from_mode(0o644))
 }

@@ -171,7 +171,7 @@ impl Load<'_> {
 
         // These changes come last, because they can end the rights of the client.
         for file in self.dump.notes.files.iter().filter(|file| file.is_for_logins()) {
-            client.write_file(file).await?;
+            client.write_file(&self.dump, file).await?;
         }
         if database == Database::MySql {
             client.call("set_root_hash", &[]).await?;
@@ -193,9 +193,9 @@ impl Load<'_> {
             return Ok("load_with_system_tables");
         }
 
-        let (then, now) = (&self.dump.notes.login_digest, client.call("print_login_digest", &[]));
-        let now = now.await?;
-        if then.is_empty() || ["", then].contains(&now.trim()) {
+        let saved = &self.dump.notes.login_digest;
+        let current = client.call("print_login_digest", &[]).await?;
+        if saved.is_empty() || current.trim().is_empty() || current.trim() == saved {
             return Ok("load");
         }
         self.warnings.push(NEW_PASSWORD.to_owned());
@@ -235,7 +235,9 @@ impl Load<'_> {
             self.missing.extend(
                 unknown.map(|name| format!("the setting {name}, which this version lacks")),
             );
-            client.write_file(file).await?;
+        }
+        for file in self.dump.notes.files.iter().filter(|file| !file.is_for_logins()) {
+            client.write_file(&self.dump, file).await?;
         }
         client.container.restart().await?;
         client.until_server_answers().await

@@ -7,7 +7,8 @@ use skep_ca::date_watch::TOLERANCE_SECONDS;
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{
-        Task, TaskSpec, TaskState, restart_policy::RestartCondition, task_status::RuntimeStatus,
+        HealthConfig, Task, TaskSpec, TaskState, restart_policy::RestartCondition,
+        task_status::RuntimeStatus,
     },
 };
 
@@ -115,13 +116,16 @@ pub fn has_completed(task: &Task) -> bool {
 /// Returns whether an ended task that may be restarted had passed its health check. Such a task
 /// counts as running only from then on, so a one-shot with a server's check has no run time.
 fn was_healthy(task: &Task) -> bool {
-    task.spec.as_deref().is_some_and(|spec| has_health_check(spec) && !runs_once(spec))
+    // Settings without a command are those that `skep up` gives the check of the image.
+    let is_checked = |spec: &TaskSpec| {
+        health_check(spec).is_some_and(|check| check.test.first().is_none_or(|kind| kind != "NONE"))
+    };
+    task.spec.as_deref().is_some_and(|spec| is_checked(spec) && !runs_once(spec))
         && run_time(task, status_time(task)) >= SERVER_RUN_TIME_MIN
 }
 
-fn has_health_check(spec: &TaskSpec) -> bool {
-    let check = spec.container().and_then(|container| container.healthcheck.as_ref());
-    check.and_then(|check| check.test.first()).is_some_and(|kind| kind != "NONE")
+fn health_check(spec: &TaskSpec) -> Option<&HealthConfig> {
+    spec.container()?.healthcheck.as_ref()
 }
 
 fn runs_once(spec: &TaskSpec) -> bool {
@@ -147,7 +151,8 @@ pub fn is_stopped_server(task: &Task) -> bool {
             .service_annotations
             .iter()
             .any(|service| service.labels.contains_key(labels::HTTPS));
-    has_health_check(spec)
+    let command = health_check(spec).and_then(|check| check.test.first());
+    command.is_some_and(|kind| kind != "NONE")
         || has_ports
         || !runs_once(spec) && run_time(task, status_time(task)) >= SERVER_RUN_TIME_MIN
 }

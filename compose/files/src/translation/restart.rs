@@ -90,7 +90,10 @@ pub fn mark_one_shots(
             continue;
         }
         if needed.contains(draft.key) || is_server(written, draft, context) {
-            report.change(&draft.entry, "is restarted unless it exits with code 0");
+            report.change(
+                &draft.entry,
+                "is restarted, unless it exits with code 0 and has passed no health check",
+            );
         } else {
             report.change(&draft.entry, "is not restarted after its own exit, as under Compose");
             draft.labels().insert(RUNS_ONCE.into(), "true".into());

@@ -151,7 +151,7 @@ impl History {
         Ok(())
     }
 
-    /// `start`: a task starts only on its data, which is from one moment unless a part is a dump.
+    /// `start`: a task starts only on its data, which is from one moment, or with a dump one run.
     /// `window`: it is stopped only in the two hours after 03:00, or for the operator. An hourly
     /// backup never stops it.
     pub(super) fn check_tasks(&mut self, may_stop: bool) -> Result<(), Violation> {
@@ -161,7 +161,12 @@ impl History {
                     // The files beside a dump are saved after it, while the task runs.
                     let mut applications = self.applications.iter();
                     let has_dump = applications.any(|it| it.service == service && it.is_dumped());
-                    let is_consistent = has_dump || is_one_moment(&found);
+                    let is_of_one_run = found.windows(2).all(|pair| {
+                        pair[0].line == pair[1].line
+                            && (pair[0].moment - pair[1].moment).abs() < HOUR * 1000
+                    });
+                    let is_consistent =
+                        if has_dump { is_of_one_run } else { is_one_moment(&found) };
                     if !is_consistent || found.iter().any(|content| content.moment == 0) {
                         return Err(violation!("start: {service} has started on {found:?}"));
                     }

@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn a_join_needs_a_valid_token_and_an_address() {
-        assert!(JoinPlan::new(vec!["h:1".into()], "SWMTKN-1-x").is_err());
-        assert!(JoinPlan::new(vec![], "SWMTKN-1-x").is_err());
+        let error = |remotes| JoinPlan::new(remotes, "SWMTKN-1-x").unwrap_err().to_string();
+        assert!(error(vec!["h:1".into()]).contains("token"));
+        assert!(error(vec![]).contains("addresses"));
     }
 }

@@ -160,17 +160,20 @@ async fn under_skep_up_an_exit_with_0_counts_only_if_the_engine_has_not_caused_i
 #[tokio::test]
 async fn under_skep_up_a_server_that_was_healthy_is_restarted_after_an_exit_with_0() {
     // A one-shot never passes the check of a server, so it is reported as running only as it exits.
-    for (lives, expected_to_restart) in [(30, true), (1, false)] {
+    // Without a command, the check is that of the image.
+    for (test, lives, expected_to_restart) in
+        [("CMD check", 30, true), ("", 30, true), ("NONE", 30, false), ("CMD check", 1, false)]
+    {
         let mut world = World::of(1).await;
         world.images.insert("v1".into(), Image::Ends(seconds(lives), TaskState::Complete));
         let mut spec = with_policy(policy(RestartCondition::OnFailure));
         set_label(&mut spec, skep_objects::labels::COMPOSE, "true");
         let check = spec.container_mut().unwrap().healthcheck.get_or_insert_default();
-        check.test = vec!["CMD".into(), "check".into()];
+        check.test = test.split_whitespace().map(String::from).collect();
 
         let db = world.add_service("db", spec).await;
         world.pass(seconds(50)).await;
-        assert_eq!(!world.running(db).is_empty(), expected_to_restart, "{lives}");
+        assert_eq!(!world.running(db).is_empty(), expected_to_restart, "{test} {lives}");
     }
 }
 

@@ -67,6 +67,22 @@ async fn an_import_runs_once_and_a_script_removes_no_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_exits_with_0_when_it_is_stopped_as_unhealthy_is_restarted() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    let server = "command: [sh, -c, 'trap \"exit 0\" TERM; sleep 999 & wait'], stop_signal: TERM,
+  healthcheck: {test: '! test -e /broken', interval: 1s, retries: 6}";
+    save(machine, &format!("services: {{db: {{<<: *all, {server}}}}}"));
+    machine.sh(UP);
+
+    machine.sh("skep exec shop_db touch /broken");
+
+    let states = "skep service ps --format '{{.CurrentState}}' shop_db | cut -d' ' -f1 | xargs";
+    machine.sh_until(states, "Running Complete");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_its_registry_the_volumes_of_an_image_come_from_a_node() {
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];

@@ -29,14 +29,14 @@ const COLUMNS: &[Column] = &[
     column("Error", "ERROR"),
 ];
 
-/// Show the backups of all data and of the swarm's state, what gets none, what runs now, and failed restores
+/// Show the backups of all data and of the swarm, what gets none, open runs and failed restores
 #[derive(Debug, clap::Args)]
 pub struct Status {
     #[command(flatten)]
     options: ListOptions,
 }
 
-/// Show the repository without its keys, the results of its schedules, what runs now, and failed restores
+/// Show the repository without its keys, its last results, open runs and failed restores
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep backup repository inspect --format '{{.URL}} {{.Host}}'")]
 pub struct Inspect {

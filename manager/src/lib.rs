@@ -8,6 +8,7 @@ pub mod comments;
 pub mod config;
 pub mod dev;
 pub mod docker_api;
+pub mod metrics;
 pub mod options;
 pub mod systemd;
 pub mod unused_options;

@@ -12,7 +12,7 @@ use skep_engine::local_engine;
 use skep_host::errln;
 use skep_manager::{
     comments::{kept_comments, restart_without_comments},
-    dev, docker_api,
+    dev, docker_api, metrics,
     options::{Command, DaemonOptions, Options},
     systemd::{self, ActivatedSockets},
     unused_options::unused_options,
@@ -21,7 +21,6 @@ use skep_node::{
     config::manager_addr,
     control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
-    metrics,
     node::NewClusterOptions,
 };
 use tokio::{

@@ -57,12 +57,14 @@ impl FleetOptions {
             seed: 0,
             clock: Clock::system(),
             witness: Arc::new(Nobody),
-            describe: |_, hostname| {
-                let description = description::described(hostname, CPUS, MEMORY_BYTES);
-                description::with_engine_plugins(description)
-            },
+            describe: |_, hostname| default_description(hostname),
         }
     }
+}
+
+/// Describes a worker with the default resources, and the plugins of a stock engine.
+pub fn default_description(hostname: &str) -> NodeDescription {
+    description::with_engine_plugins(description::described(hostname, CPUS, MEMORY_BYTES))
 }
 
 /// Why workers could not join.

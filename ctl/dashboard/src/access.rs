@@ -138,9 +138,13 @@ impl Sessions {
         if !is_right {
             self.refusals.count(source, now);
             return Err(SignInError::Wrong(match self.access {
-                Access::Links(_) => "this link was used already; use the last one that was printed",
+                Access::Links(_) if has_form_of_link(secret) => {
+                    "this link was used already, or is from an earlier run; use the last one that was printed"
+                }
                 Access::Password(_) => "wrong password",
-                Access::Users => "this is not a token; tokens begin with SKEPTKN-1-",
+                Access::Links(_) | Access::Users => {
+                    "this is not a token; tokens begin with SKEPTKN-1-"
+                }
             }));
         }
         self.renew_link(&mut state);
@@ -210,6 +214,11 @@ pub fn token() -> Zeroizing<String> {
     let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
     rand::fill(&mut *bytes).expect("the system has random bytes");
     Zeroizing::new(BASE64_URL_SAFE_NO_PAD.encode(*bytes))
+}
+
+/// Returns whether a text could be the secret of a link.
+fn has_form_of_link(text: &str) -> bool {
+    BASE64_URL_SAFE_NO_PAD.decode(text).is_ok_and(|bytes| bytes.len() == TOKEN_BYTES)
 }
 
 fn hashed(secret: &str) -> [u8; 32] {

@@ -1,7 +1,7 @@
 //! The commands and options that pages may use. What is not in the table is refused.
 //!
-//! None prints a key or the data of a secret. Files are those that the page sends, and no value
-//! comes from a variable of this process: `skep-ctl-base` ensures both for captured commands.
+//! None prints the data of a secret, or a key other than a token that an administrator asks for.
+//! Files are those that the page sends, and no value comes from a variable of this process: `skep-ctl-base` ensures both for captured commands.
 
 /// Words of a command, and bytes of all of them.
 const WORDS_MAX: usize = 1000;
@@ -80,6 +80,8 @@ const ALLOWED: &[Allowed] = &[
     changes(["node", "rm"], &[]),
     changes(["node", "update"], &["--label-add", "--label-rm"]),
     changes(["node", "prune"], &[]),
+    // This shows a token, so a read-only dashboard refuses it. The audit log records the read.
+    changes(["swarm", "join-token"], &[]),
     changes(["swarm", "update"], &["--image-cleanup", "--lost-nodes-at-once"]),
     changes(["raft", "transfer"], &[]),
     changes(
@@ -206,7 +208,8 @@ mod tests {
             ("image token shop/web", Verdict::Refused),
             ("service", Verdict::Refused),
             ("", Verdict::Refused),
-            ("swarm join-token worker", Verdict::Refused),
+            ("swarm join-token worker", Verdict::Changes),
+            ("swarm join-token --rotate worker", Verdict::Refused),
             ("swarm unlock-key", Verdict::Refused),
             ("swarm update --autolock", Verdict::Refused),
             ("node drain --dry-run a", Verdict::Changes),

@@ -28,7 +28,7 @@ const ALL: &[Asset] = assets! {
     "dom.js" "failures.js" "fields.js" "files.js" "frame.js" "health.js" "icon.svg" "icons.js"
     "keys.js" "layout.css" "live.js" "main.js" "pages.css" "pages.js" "pages/applications.js"
     "pages/audit.js" "pages/backups.js" "pages/certificates.js" "pages/data.js" "pages/events.js"
-    "pages/explanation.js" "pages/history.js" "pages/images.js" "pages/logs.js" "pages/managers.js"
+    "pages/explanation.js" "pages/history.js" "pages/images.js" "pages/joining.js" "pages/logs.js" "pages/managers.js"
     "pages/networks.js" "pages/node.js" "pages/nodes.js" "pages/notifications.js"
     "pages/overview.js" "pages/payloads.js" "pages/repository.js" "pages/service.js"
     "pages/services.js" "pages/sites.js" "pages/spec.js" "pages/stack.js" "pages/stacks.js"

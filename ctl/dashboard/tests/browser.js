@@ -3,6 +3,8 @@
 
 import { execFileSync } from 'node:child_process';
 import { createRequire } from 'node:module';
+import { createInterface } from 'node:readline/promises';
+import { setTimeout } from 'node:timers/promises';
 
 /** @import {Browser, BrowserContext, Page} from 'playwright-core' */
 
@@ -14,6 +16,7 @@ export const axe = require.resolve('axe-core');
 
 /** Several browsers and a thousand workers may share two cores with other tests. */
 const TIMEOUT = 120_000;
+const POLL_INTERVAL = 500;
 export const PATHS = [
   '/',
   '/topology',
@@ -38,6 +41,23 @@ export const PATHS = [
 /** Runs `skep` as another client. @param {...string} words */
 export const skep = (...words) => execFileSync('skep', words, { encoding: 'utf8' }).trim();
 
+/** Repeats a check until it passes. @param {() => unknown} check */
+export async function eventually(check) {
+  for (const deadline = Date.now() + TIMEOUT; ; await setTimeout(POLL_INTERVAL)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+/** Has the test that runs this script do something to its processes, and returns its answer. @param {string} what */
+export async function cause(what) {
+  const test = createInterface({ input: process.stdin, output: process.stdout });
+  return test.question(`${what}\n`).finally(() => test.close());
+}
+
 /** What the browser complained about. @type {string[]} */
 export const complaints = [];
 
@@ -46,7 +66,10 @@ export async function open(context) {
   const page = await context.newPage();
   page.setDefaultTimeout(TIMEOUT);
   page.on('pageerror', (error) => complaints.push(`${page.url()}: ${error.stack}`));
-  page.on('dialog', (dialog) => complaints.push(`a script of others ran: ${dialog.message()}`));
+  page.on('dialog', (dialog) => {
+    if (dialog.type() === 'beforeunload') dialog.dismiss();
+    else complaints.push(`a script of others ran: ${dialog.message()}`);
+  });
   page.on('console', (message) => message.type() === 'error' && complaints.push(`${page.url()}: ${message.text()}`));
   return page;
 }
@@ -83,6 +106,16 @@ export async function confirm(dialog) {
   // It stays open for new warnings.
   await dialog.page().keyboard.press('Escape');
   await dialog.waitFor({ state: 'detached' });
+}
+
+/** Presses a button that cannot be used, and returns the reason that it gives. @param {Page} page @param {string | RegExp} name */
+export async function obstacle(page, name) {
+  const button = page.locator('main').getByRole('button', { name, exact: true, disabled: true }).first();
+  await button.press('Enter');
+  const reason = await page.getByRole('dialog').getByRole('alert').innerText();
+  await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  return reason;
 }
 
 export function launch() {

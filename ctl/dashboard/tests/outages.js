@@ -1,15 +1,11 @@
-// The page while parts of the swarm, or the way to it, are gone. The dashboard runs on one of three managers, which does
-// not lead.
+// The page while parts of the swarm, or the way to it, are gone. The dashboard runs on one of three managers.
 
 import assert from 'node:assert/strict';
-import { createInterface } from 'node:readline/promises';
 
-import { inBrowser, skep, visit } from './browser.js';
+import { cause, inBrowser, skep, visit } from './browser.js';
 
 const HOUR = 3_600_000;
-const test = createInterface({ input: process.stdin, output: process.stdout });
-/** Has the test that runs this script do something to its processes. @param {string} what */
-const cause = (what) => test.question(`${what}\n`);
+const OWN = 'manager-1';
 
 /** @param {string} name */
 const create = (name) => skep('network', 'create', name);
@@ -18,6 +14,7 @@ await inBrowser(async (page) => {
   const banner = page.getByRole('alert');
   const row = (/** @type {string} */ name) => page.getByRole('rowheader', { name });
   await page.clock.install();
+  skep('raft', 'transfer', 'manager-3');
   create('before');
   await visit(page, '/networks');
   await row('before').waitFor();
@@ -34,19 +31,21 @@ await inBrowser(async (page) => {
   await row('before').waitFor({ state: 'detached' });
   await banner.waitFor({ state: 'detached' });
 
-  await cause('kill the daemon');
+  await cause(`kill ${OWN}`);
   await banner.getByText('The daemon is not responding').waitFor();
-  await cause('restart the daemon');
+  await cause(`restart ${OWN}`);
   await banner.waitFor({ state: 'detached' });
   create('after-restart');
   await row('after-restart').waitFor();
 
   await visit(page, '/managers');
   await page.getByText('can lose 1').waitFor();
-  const killed = await cause('kill the leader');
+  const killed = 'manager-2';
+  skep('raft', 'transfer', killed);
+  await cause(`kill ${killed}`);
   await page.getByText('can lose none').waitFor();
   await page.getByRole('row', { name: killed }).locator('.status.bad').waitFor();
   await page.getByRole('link', { name: 'Networks' }).click();
   create('after-election');
   await row('after-election').waitFor();
-}).finally(() => test.close());
+});

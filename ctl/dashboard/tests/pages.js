@@ -91,11 +91,12 @@ async function deployment(page) {
     await page.getByText(text).first().waitFor();
   await page.getByRole('button', { name: 'Cancel deployment' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel deployment' }).click();
-  const problem = page.locator('.problems li', { hasText: 'Deployment 1 was cancelled' });
-  await problem.getByText(/^It was cancelled/).waitFor({ state: 'attached' });
-  assert.ok(await problem.getByText(/^It was cancelled/).isHidden());
+  const problem = page.locator('.problems li', { hasText: 'waiting: the last deployment was cancelled' });
+  const details = problem.locator('details').getByText(/^Deployment 1 .*it was cancelled/);
+  await details.waitFor({ state: 'attached' });
+  assert.ok(await details.isHidden());
   await problem.getByText('Details').click();
-  await problem.getByText(/^It was cancelled/).waitFor();
+  await details.waitFor();
   skep('stack', 'rm', 'waiting');
 }
 

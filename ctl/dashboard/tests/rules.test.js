@@ -31,7 +31,8 @@ const NODE = {
   ...NAMED,
   state: 'ready',
   message: '',
-  held: false,
+  level: 'ok',
+  text: 'ready',
   availability: 'active',
   role: 'worker',
   address: '',
@@ -61,12 +62,12 @@ const SERVICE = {
   ports: [],
   update: null,
 };
-const FINDING = { is_problem: true, detail: 'it fails', advice: 'Start it:', objects: [], actions: [] };
+const FINDING = { group: '', level: 'bad', detail: 'it fails', advice: 'Start it:', objects: [], actions: [] };
 
 /** @param {Record<string, Record<string, any>>} rows */
 function fill(rows) {
   swarm.tables = emptyTables();
-  apply(swarm.tables, { raft: { status: { leader: 'm1' } }, ...rows });
+  apply(swarm.tables, { raft: { status: { has_leader: true } }, ...rows });
   connection.state = 'live';
 }
 const titles = () => problems().map((problem) => `${problem.level}: ${problem.title}`);
@@ -99,47 +100,28 @@ test('rows come, change and go', () => {
   assert.equal(swarm.tables.node.size, 0);
 });
 
-test('one crash is one problem with its remedies, and a service that starts is none', () => {
-  const finding = (/** @type {string} */ kind, /** @type {string} */ action, id = 's1') => {
-    const object = { kind: 'service', id, name: 'web' };
+test('the findings of one group are one problem, with all their remedies', () => {
+  const finding = (/** @type {string} */ kind, /** @type {string} */ action) => {
+    const object = { kind: 'service', id: 's1', name: 'web' };
     return { ...FINDING, kind, title: kind, objects: [object], actions: [{ kind: action, object }] };
   };
   const remedies = (/** @type {string[]} */ ...permissions) => {
     access.permissions = permissions.map((permission) => [permission, '']);
     fill({
-      service: { s1: { ...SERVICE, name: 'web' }, s2: { ...SERVICE, name: 'new' } },
-      health: {
-        all: [
-          { id: 's1', level: 'bad' },
-          { id: 's2', level: 'busy' },
-        ],
-      },
+      service: { s1: { ...SERVICE, name: 'web' } },
       finding: {
         all: [
-          finding('service-replicas', 'show-service'),
-          finding('service-failures', 'show-logs'),
           finding('service-update', 'roll-back-service'),
-          finding('service-replicas', 'show-service', 's2'),
+          finding('service-failures', 'show-logs'),
+          finding('service-replicas', 'show-service'),
         ],
       },
     });
-    assert.deepEqual(titles(), ['bad: web: service-update']);
+    assert.deepEqual(titles(), ['bad: service-update']);
     return problems()[0].remedies?.map(({ name }) => name);
   };
   assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Show service']);
   assert.deepEqual(remedies('view'), ['Show service']);
-});
-
-test('a new service is no problem if its finding arrives before its health', () => {
-  const objects = [{ kind: 'service', id: 's1', name: 'db' }];
-  const finding = { all: [{ ...FINDING, kind: 'service-replicas', title: 'no task is running', objects }] };
-  const service = { s1: { ...SERVICE, name: 'db' } };
-  fill({ service, finding, health: { all: [] } });
-  assert.deepEqual(titles(), []);
-  fill({ service, finding, health: { all: [{ id: 's1', level: 'bad' }] } });
-  assert.deepEqual(titles(), ['bad: db: no task is running']);
-  fill({ service, finding });
-  assert.deepEqual(titles(), ['bad: db: no task is running'], 'the manager lists no health');
 });
 
 test('after a failed deployment, the problem of a service has its cause and the rollback of the stack', () => {
@@ -285,8 +267,8 @@ test('findings come first, and no hint says to scale a service with local data',
     service: { s1: web, s2: { ...web, name: 'db', has_health_check: true, has_local_data: true } },
     finding: {
       all: [
-        { ...FINDING, kind: 'node-down', title: 'the node is not ready', objects: [node] },
-        { ...FINDING, kind: 'quorum-margin', is_problem: false, title: 'no manager may fail' },
+        { ...FINDING, kind: 'node-down', title: 'n1: the node is not ready', objects: [node] },
+        { ...FINDING, kind: 'quorum-margin', group: 'quorum', level: 'warn', title: 'No manager may fail' },
       ],
     },
   });
@@ -304,6 +286,7 @@ test('the map is as large as it fits, and knows what is where', () => {
     id: `n${index}`,
     name: '',
     level: 'ok',
+    marks: '',
     tasks: Array.from({ length: count }, (_, slot) => /** @type {any} */ ({ id: `${index}.${slot}` })),
     isMatch: [],
   });

@@ -8,6 +8,7 @@ import { expireAnswers, line, run } from './command.js';
 import { h } from './dom.js';
 import { fieldViews } from './fields.js';
 import { redraw } from './frame.js';
+import { outage } from './health.js';
 import { glyph, icon } from './icons.js';
 import {
   dryRun,
@@ -41,15 +42,23 @@ const NOTICE_TIME = 6_000;
 /** A window waits this long for its dry run, so that it opens with the warnings and its buttons do not move. */
 const OPEN_TIMEOUT = 1_000;
 
+/** Why an action cannot be used now; empty if it can. @param {Action} action */
+function obstacleOf(action) {
+  const [title] = outage() ?? [];
+  return title ? `${title}, so nothing can be changed here now.` : (action.obstacle ?? '');
+}
+
 /** @param {Action} offered */
 export async function openAction(offered) {
   if (preparing) return;
-  let [action, failure] = [offered, ''];
-  if (offered.prepare) {
+  let failure = obstacleOf(offered);
+  /** @type {Action} */
+  let action = failure ? { name: offered.name, title: offered.title, words: () => [] } : offered;
+  if (action.prepare) {
     preparing = offered.title;
     redraw();
     try {
-      action = await offered.prepare();
+      action = await action.prepare();
     } catch (error) {
       failure = /** @type {Error} */ (error).message;
     }
@@ -73,7 +82,7 @@ export async function openAction(offered) {
     },
     failed: (err) => enter(dialog, 'edits', { code: 1, out: '', err }),
   };
-  // Without what it had to read, the window only says why.
+  // With an obstacle, or without what it had to read, the window only says why.
   if (failure) enter(dialog, 'done', { code: 1, out: '', err: failure });
   else await Promise.race([dialog.changed(!hasEditor(action)), new Promise((done) => setTimeout(done, OPEN_TIMEOUT))]);
   open = dialog;
@@ -112,12 +121,22 @@ const trimmed = (action, values) =>
     (action.fields ?? []).map(({ name, type }) => [name, type === 'text' ? values[name].trim() : values[name]]),
   );
 
+/** Runs a command of the window, unless it would take the value of a field for an option. @param {Dialog} dialog @param {string[]} words */
+async function runWith(dialog, words) {
+  const values = trimmed(dialog.action, dialog.values);
+  const mistaken = dialog.action.fields?.find(
+    ({ name, type }) => type === 'text' && values[name].startsWith('-') && words.includes(values[name]),
+  );
+  if (mistaken) return { code: 1, out: '', err: `"${mistaken.label}" must begin with a letter or a digit.` };
+  return inWordsOf(dialog.action, await run(words, filesOf(dialog)));
+}
+
 /** @param {Dialog} dialog */
 async function review(dialog) {
   const [words, edits] = [previewOf(dialog), dialog.edits];
   if (!words) return;
   enter(dialog, 'checks', null);
-  const printed = inWordsOf(dialog.action, await run(words, filesOf(dialog)));
+  const printed = await runWith(dialog, words);
   if (edits === dialog.edits) enter(dialog, hasFailed(printed) ? 'edits' : 'reviewed', printed);
 }
 
@@ -126,7 +145,7 @@ async function confirm(dialog) {
   const { action, values, printed: preview } = dialog;
   const words = wordsOf(dialog);
   enter(dialog, 'runs', preview);
-  const printed = inWordsOf(action, await run(words, filesOf(dialog)));
+  const printed = await runWith(dialog, words);
   expireAnswers();
   const isNews = (/** @type {string} */ text) => !preview || !warningsOf(preview).includes(text);
   const mustBeRead = hasFailed(printed) || action.showsOutput || warningsOf(printed).some(isNews);
@@ -135,9 +154,9 @@ async function confirm(dialog) {
   else if (open === dialog) open = null;
   enter(dialog, hasFailed(printed) ? 'edits' : 'done', printed);
   if (hasFailed(printed)) return;
-  notice = { text: `${action.title}: ${words.includes('--detach') ? 'requested' : 'done'}`, at: Date.now() };
+  const outcome = words.includes('--detach') ? 'requested' : 'done';
+  notice = action.showsOutput ? null : { text: `${action.title}: ${outcome}`, at: Date.now() };
   setTimeout(redraw, NOTICE_TIME + 50);
-  action.done?.(values);
   if (action.next) go(action.next(trimmed(action, values)));
 }
 
@@ -155,6 +174,11 @@ function dismiss(event) {
     open.refusedEscape = true;
     redraw();
   } else close();
+}
+
+/** Has the browser ask before a reload, or another address, discards the text of a window. */
+export function guardUnsentText() {
+  addEventListener('beforeunload', (event) => open && hasUnsentText(open) && event.preventDefault());
 }
 
 /** What must be read before a button is pressed. @param {Dialog} dialog */
@@ -176,7 +200,7 @@ function submit(event) {
   else confirm(open);
 }
 
-/** A button for an action. @param {Action} action @param {boolean} [isSmall] */
+/** A button for an action. With an obstacle it can still be pressed, and then says why it does nothing. @param {Action} action @param {boolean} [isSmall] */
 export const actionButton = (action, isSmall) =>
   h(
     `button${isSmall ? '.small' : ''}${action.destroys ? '.destroys' : ''}`,
@@ -184,6 +208,8 @@ export const actionButton = (action, isSmall) =>
       key: action.name,
       type: 'button',
       'aria-haspopup': 'dialog',
+      'aria-disabled': obstacleOf(action) ? 'true' : null,
+      title: obstacleOf(action) || null,
       'aria-busy': preparing === action.title ? 'true' : null,
       'aria-label': isSmall ? `${action.name}: ${action.title}` : null,
       on: { click: () => openAction(action) },
@@ -230,9 +256,21 @@ export const commandLine = (words) =>
     ),
   );
 
+/** What had the focus before the open window. @type {Element | null} */
+let opener = null;
+
 /** Shows a `dialog` element as such. @param {HTMLDialogElement} element */
 export function showModal(element) {
+  opener ??= document.activeElement;
   if (!element.open) element.showModal();
+}
+
+/** Gives the focus back when the last window has gone. A browser does not do that for one that is removed. */
+export function returnFocus() {
+  if (!opener || document.querySelector('dialog')) return;
+  const target = opener.isConnected && opener !== document.body ? opener : document.getElementById('main');
+  /** @type {HTMLElement | null} */ (target)?.focus({ preventScroll: true });
+  opener = null;
 }
 
 /** @param {Dialog} dialog */
@@ -244,7 +282,7 @@ function buttons(dialog) {
     redraw();
   };
   const busy = { checks: 'Checking…', runs: 'Running…', edits: '', reviewed: '' }[state];
-  const name = action.name.startsWith('Edit') ? 'Apply' : action.name;
+  const name = action.submit ?? (action.name.startsWith('Edit') ? 'Apply' : action.name);
   return [
     printed &&
       !showsValues &&

@@ -1,4 +1,4 @@
-// What the failures of tasks tell: the cause in a long error, and crashes that are no finding yet.
+// What the failures of tasks tell: the cause in a long error, and the tasks whose output is worth showing.
 
 /** @import {Service} from './types.js' */
 

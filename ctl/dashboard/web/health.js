@@ -1,4 +1,4 @@
-// How services and nodes are doing. The managers judge services, by the rules of `skep doctor`.
+// How services and nodes are doing, as the managers have judged them, and whether that may be out of date.
 
 /** @import {Health, Service, SwarmEvent, SwarmNode, Task} from './types.js' */
 
@@ -54,17 +54,10 @@ export function replicas(service) {
 /** Whether its tasks are being moved. @param {SwarmNode} node */
 export const isDraining = (node) => node.availability === 'pause' && 'skep.drain' in node.labels;
 
-/** @param {SwarmNode} node */
+/** Only a leader stores the state of nodes. @param {SwarmNode} node @returns {{level: string, text: string}} */
 export function nodeHealth(node) {
-  const offline = node.manager?.reachability === 'unreachable';
-  if (node.state === 'down' || node.state === 'disconnected') return { level: 'bad', text: node.state };
-  if (node.held) return { level: 'warn', text: 'silent' };
-  if (node.state !== 'ready') return { level: 'busy', text: node.state };
-  if (offline) return { level: 'bad', text: 'unreachable for the leader' };
-  if (isDraining(node)) return { level: 'off', text: 'draining' };
-  if (node.availability === 'drain') return { level: 'off', text: 'drained' };
-  if (node.availability === 'pause') return { level: 'off', text: 'paused' };
-  return { level: 'ok', text: 'ready' };
+  if (node.manager?.level === 'bad' && node.level !== 'bad') return { level: 'bad', text: 'manager not working' };
+  return hasLeader() ? node : { level: 'off', text: 'not known' };
 }
 
 /** Whether the node may get tasks. @param {SwarmNode} node */
@@ -87,13 +80,16 @@ export function reservedOn(id) {
   return { cpu, memory, running };
 }
 
-/** Managers, and how many of them may be lost. */
-export const quorum = computed((tables) => {
-  const managers = [...tables.node.values()].filter((node) => node.manager);
-  const reachable = managers.filter((node) => node.manager?.reachability === 'reachable').length;
-  const needed = Math.floor(managers.length / 2) + 1;
-  return { managers, reachable, needed, margin: reachable - needed };
-});
+const hasLeader = () => Boolean(swarm.tables.raft.get('status')?.has_leader);
+
+/** The managers that the daemon of this dashboard knows, without itself. */
+export function otherManagers() {
+  const named = (/** @type {{node: string, address: string}} */ { node, address }) => {
+    const [name, host] = [swarm.tables.node.get(node)?.name, address.replace(/:\d+$/, '')];
+    return name ? `${name} (${host})` : host;
+  };
+  return (swarm.tables.daemon.get('status')?.managers ?? []).map(named).sort().join(', ');
+}
 
 /** Why the page may be out of date: a title and a sentence. @returns {[string, string] | null} */
 export function outage() {
@@ -110,10 +106,21 @@ export function outage() {
       'The daemon is not responding',
       `${capitalized(daemon.error)}. Showing the last known state; reconnecting automatically.`,
     ];
+  if (daemon?.state === 'worker')
+    return [
+      'This machine is not a manager',
+      `Showing the last known state. Run skep dashboard on a manager: ${otherManagers() || 'see skep status'}.`,
+    ];
   if (daemon?.state && daemon.state !== 'active')
     return [`The daemon is ${daemon.state}`, capitalized(daemon.error) || 'See skep status on its machine.'];
+  if (daemon && !swarm.tables.raft.size) return ['The manager is not responding', 'Showing the last known state.'];
+  if (daemon && !hasLeader())
+    return [
+      'The swarm has no leader',
+      'Containers keep running, but nothing can be changed. Showing the last known state.',
+    ];
   return watch?.error ? ['Live updates are interrupted', `${capitalized(watch.error)}. Retrying automatically.`] : null;
 }
 
-/** The node that leads; `undefined` if there is none. */
-export const leader = () => swarm.tables.node.get(swarm.tables.raft.get('status')?.leader ?? '');
+/** The manager that leads; `undefined` if there is none. */
+export const leader = () => [...swarm.tables.manager.values()].find((manager) => manager.leader);

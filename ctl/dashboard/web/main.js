@@ -1,5 +1,6 @@
 // The beginning: signs in with the secret of the link, then shows pages and keeps them up to date.
 
+import { guardUnsentText, returnFocus } from './dialog.js';
 import { show } from './dom.js';
 import { drawWith, pauseDuringClicks, redraw } from './frame.js';
 import { listenToKeys } from './keys.js';
@@ -16,6 +17,9 @@ import { setSignInError, signInPage } from './signin.js';
 
 /** Times such as "5 s ago" are written anew this often. */
 const CLOCK = 5_000;
+
+/** The secrets of links have this length; other fragments are places in a page. @param {string} fragment */
+const isSecret = (fragment) => /^[\w-]{43}$/.test(fragment);
 
 function page() {
   const { page: name, id } = place();
@@ -44,6 +48,7 @@ function draw() {
   leaveLogs();
   document.getElementById('not-loaded')?.remove();
   show(document.body, views);
+  returnFocus();
   const text = access.signedIn ? title() : 'Skep';
   if (document.title !== text) document.title = text;
 }
@@ -54,10 +59,12 @@ pauseDuringClicks();
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redraw);
 followLinks();
 listenToKeys();
+guardUnsentText();
+// A link to the address that the tab has already loads nothing by itself.
+addEventListener('hashchange', () => !access.signedIn && isSecret(location.hash.slice(1)) && location.reload());
 const secret = location.hash.slice(1);
 await readSession();
-// Tokens have this length; other fragments are places in a page.
-if (/^[\w-]{43}$/.test(secret)) {
+if (isSecret(secret)) {
   history.replaceState(null, '', location.pathname + location.search);
   if (!access.signedIn) setSignInError(await signIn({ secret }));
 }

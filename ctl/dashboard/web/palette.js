@@ -3,7 +3,7 @@
 /** @import {Action} from './actions/action.js' */
 
 import { deployActions } from './actions/deploy.js';
-import { nodeActions } from './actions/nodes.js';
+import { addMachineActions, nodeActions } from './actions/nodes.js';
 import { generalActions, serviceActions } from './actions/services.js';
 import { stackActions } from './actions/stacks.js';
 import { openAction, showModal } from './dialog.js';
@@ -44,7 +44,7 @@ const entries = computed((tables) => {
     to: path(page.name),
   }));
   /** @type {Entry[]} */
-  const actions = [...deployActions(), ...generalActions()].map((action) => ({
+  const actions = [...deployActions(), ...addMachineActions(), ...generalActions()].map((action) => ({
     text: action.title,
     kind: 'action',
     icon: 'arrow',

@@ -43,3 +43,7 @@ const problemLine = ({ key, level, href, title, cause, output, advice, details: 
 /** @param {Problem[]} list @param {string} [name] */
 export const problemList = (list, name = 'Problems') =>
   list.length > 0 && h('ul.problems', { key: name, 'aria-label': name }, list.map(problemLine));
+
+/** A page needs no link to itself. @param {string} href @param {Problem[]} list */
+export const withoutLinksTo = (href, list) =>
+  list.map((problem) => ({ ...problem, remedies: problem.remedies?.filter((one) => one.href !== href) }));

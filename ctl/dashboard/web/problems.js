@@ -9,7 +9,7 @@
 import { nodeActions } from './actions/nodes.js';
 import { siteActions } from './actions/sites.js';
 import { causeOf } from './failures.js';
-import { quorum, serviceHealth, takesTasks } from './health.js';
+import { takesTasks } from './health.js';
 import { remedy, serviceButton } from './remedies.js';
 import { path } from './route.js';
 import { sitesOf, usedBy } from './stacks.js';
@@ -17,7 +17,8 @@ import { computed, grouped, swarm } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
 
 /**
- * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
+ * `level` is `bad` for a problem, `warn` for a warning, `off` for a check that could not run, and `hint`
+ * for what could be better.
  * `cause` is the error in short, `advice` is the remedy as a sentence, and `details` are shown on request.
  * @typedef {{key: string, level: string, title: string, cause?: string, advice: string, details?: string[], href: string,
  *   output?: string, kind?: string, objects?: FindingObject[], remedies?: Remedy[]}} Problem
@@ -27,8 +28,8 @@ import { RUNNING, capitalized } from './words.js';
 /** More objects than this with the same hint are one line. */
 const SINGLE_MAX = 4;
 
-/** The findings about the tasks of one service are one problem. */
-export const SYMPTOMS = ['service-update', 'service-failures', 'sticky-slots', 'service-replicas'];
+/** The findings whose cause is shown without a click. */
+const WITH_CAUSE = ['service-update', 'deployment-failed', 'update-rolled-back', 'task-failed', 'rebooting'];
 
 /** The page for each kind of finding. @type {[RegExp, string][]} */
 const PAGES = [
@@ -48,6 +49,7 @@ function target(finding, tables) {
   const page = PAGES.find(([pattern]) => pattern.test(kind));
   const id = subject(finding)?.id ?? '';
   if (page) return path(page[1]);
+  if (objects[0]?.kind === 'stack') return path('stacks', objects[0].name);
   if (tables.service.has(id)) return path('services', id);
   if (tables.node.has(id)) return path('nodes', id);
   if (tables.task.has(id)) return path('tasks', id);
@@ -87,17 +89,13 @@ function sentence({ detail, objects }) {
   return `${startsWithName ? detail : capitalized(detail)}${detail.endsWith('.') ? '' : '.'}`;
 }
 
-/** A single manager is a choice. @param {Finding} finding */
-const isHint = ({ is_hint: isNote, kind }) => isNote || (kind === 'quorum-margin' && quorum().managers.length === 1);
-
 /** @param {string} key @param {Finding[]} group @param {Tables} tables @returns {Problem} */
 function problem(key, group, tables) {
-  const [first] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
+  const [first] = group;
   const service = tables.service.get(first.objects[0]?.id);
-  const name = subject(first)?.name;
   const remedies = [
     ...group.flatMap((finding) => finding.actions).flatMap(remedy),
-    ...(service && first.kind === 'sticky-slots' ? stickyRemedies(service) : []),
+    ...(service && group.some(({ kind }) => kind === 'sticky-slots') ? stickyRemedies(service) : []),
     ...(service && first.kind === 'site-down' ? portRemedies(service) : []),
   ];
   const details = group.map(sentence);
@@ -107,9 +105,9 @@ function problem(key, group, tables) {
     key,
     kind: first.kind,
     objects: group.flatMap((finding) => finding.objects),
-    level: group.some((finding) => finding.is_problem) ? 'bad' : isHint(first) ? 'hint' : 'warn',
-    title: name ? `${name}: ${first.title}` : capitalized(first.title),
-    cause: first.kind === 'service-update' ? capitalized(causeOf(first.detail).replace(/^service \S+ /, '')) : '',
+    level: first.level,
+    title: first.title,
+    cause: WITH_CAUSE.includes(first.kind) ? capitalized(causeOf(first.detail).replace(/^service \S+ /, '')) : '',
     advice,
     details,
     href: target(first, tables),
@@ -118,19 +116,10 @@ function problem(key, group, tables) {
 }
 
 /** @type {Rule} */
-function findings(tables) {
-  const isOnlyStarting = (/** @type {Finding} */ { kind, objects }) => {
-    const service = tables.service.get(objects[0]?.id);
-    // Findings and health are polled separately, so a new service can be missing from the list of health.
-    return kind === 'service-replicas' && service && tables.health.has('all') && serviceHealth(service).level !== 'bad';
-  };
-  const all = (tables.finding.get('all') ?? []).filter((finding) => !isOnlyStarting(finding));
-  // A key does not depend on the other findings, so that details stay open.
-  const groups = grouped(all, ({ kind, title, objects }) =>
-    SYMPTOMS.includes(kind) ? `tasks ${objects[0]?.id}` : JSON.stringify([kind, title, objects]),
+const findings = (tables) =>
+  [...grouped(tables.finding.get('all') ?? [], ({ group }) => group)].map(([key, group]) =>
+    problem(key, group, tables),
   );
-  return [...groups].map(([key, group]) => problem(key, group, tables));
-}
 
 /** @type {Rule} */
 function room(tables) {
@@ -237,3 +226,7 @@ export function problemsOf(services, stack) {
   ]);
   return problems().filter(({ objects }) => objects?.some(({ kind, name }) => own.has(`${kind} ${name}`)));
 }
+
+/** The findings about a node. @param {string} id */
+export const problemsOfNode = (id) =>
+  problems().filter(({ objects }) => objects?.some((object) => object.kind === 'node' && object.id === id));

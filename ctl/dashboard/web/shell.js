@@ -5,7 +5,7 @@
 import { actionDialog, noticeBar, showModal } from './dialog.js';
 import { h } from './dom.js';
 import { redraw } from './frame.js';
-import { outage, serviceHealth } from './health.js';
+import { nodeHealth, outage, serviceHealth } from './health.js';
 import { glyph, icon } from './icons.js';
 import { connection } from './live.js';
 import { offeredPages } from './pages.js';
@@ -26,7 +26,7 @@ export const help = { isOpen: false };
 /** How many objects a page has, and how many of them are in trouble. */
 const counts = computed((tables) => {
   const bad = [...tables.service.values()].filter((service) => serviceHealth(service).level === 'bad').length;
-  const down = [...tables.node.values()].filter((node) => node.state !== 'ready').length;
+  const down = [...tables.node.values()].filter((node) => ['bad', 'warn'].includes(nodeHealth(node).level)).length;
   const troubled = stacks().filter((stack) => stackHealth(stack).level === 'bad').length;
   /** @type {Record<string, {all?: number, bad?: number}>} */
   const found = {
@@ -79,12 +79,12 @@ function navigation() {
           }),
       ),
     ),
-    (access.password || access.user) &&
-      h('button.quiet', { type: 'button', title: access.user, on: { click: signOut } }, 'Sign out'),
+    h('button.quiet', { type: 'button', title: access.user, on: { click: signOut } }, 'Sign out'),
   );
 }
 
 function connectionState() {
+  if (connection.state === 'live' && outage()) return status('warn', 'Not live');
   if (connection.state === 'live') return status('ok', access.readOnly ? 'Live, read-only' : 'Live');
   return status('busy', connection.state === 'connecting' ? 'Connecting' : 'Connection lost');
 }
@@ -169,7 +169,7 @@ export function shell(page) {
     ),
     h(
       'main',
-      { key: 'main', id: 'main', tabindex: '-1' },
+      { key: 'main', id: 'main', tabindex: '-1', class: outage() ? 'outdated' : null },
       banner(),
       connection.state === 'connecting' ? h('p.nothing', null, 'Loading the swarm…') : page,
     ),

@@ -3,7 +3,7 @@
 /** @import {Deployment, Service, Site} from './types.js' */
 
 import { serviceHealth } from './health.js';
-import { computed, grouped, swarm } from './swarm.js';
+import { computed, grouped } from './swarm.js';
 import { byName } from './table.js';
 
 /**
@@ -37,16 +37,12 @@ export const hasFailedDeployment = (stack) => deploymentsOf(stack).at(-1)?.state
 
 export const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued' || state === 'started';
 
-/** The worst state of its services and sites, or else that of its last deployment. @param {Stack} stack */
-export function stackHealth({ services, deployments }) {
-  const levels = [...services.map(serviceHealth), ...sitesOf(services)].map(({ level }) => level);
-  const running = deployments.find(isUnfinished);
-  if (levels.includes('bad')) return { level: 'bad', text: 'in trouble' };
-  if (running) return { level: 'busy', text: `deploying ${running.converged}/${running.services}` };
-  if (!swarm.tables.health.size) return { level: 'off', text: 'not checked' };
-  if (levels.includes('busy')) return { level: 'busy', text: 'changing' };
-  if (deployments.at(-1)?.state === 'failed') return { level: 'warn', text: 'deployment failed' };
-  return levels.includes('ok') ? { level: 'ok', text: 'running' } : { level: 'off', text: 'off' };
+const verdicts = computed((tables) => new Map(tables.stackhealth.get('all')?.map((row) => [row.name, row])));
+
+/** @param {Stack} stack */
+export function stackHealth({ name }) {
+  const { level = 'off', text = 'not checked' } = verdicts().get(name) ?? {};
+  return { level, text };
 }
 
 /** @param {Service[]} services @returns {ServedSite[]} */

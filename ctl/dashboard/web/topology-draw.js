@@ -12,8 +12,6 @@ const HUES = [210, 30, 150, 330, 270, 90, 185, 0, 240, 50, 300, 120];
 
 /** @type {Record<string, string>} */
 const SHAPES = { ok: 'fill', busy: 'half', warn: 'ring', bad: 'cross' };
-/** @type {Record<string, string>} */
-const MARKS = { bad: '✕ ', warn: '▲ ', off: '○ ' };
 
 /** @param {string} id */
 function hueOf(id) {
@@ -68,6 +66,7 @@ export function draw(canvas, layout, view) {
   const seen = layout.cells.filter((cell) => cell.y + cell.height > view.top && cell.y < view.top + view.height);
   seen.forEach((cell) => drawNode(context, layout, cell, resolved, cell.id === view.selected, style.fontFamily));
   drawTiles(context, layout, seen, resolved, view, isDark, style.fontFamily);
+  if (!layout.hasNames) drawMarks(context, seen, resolved, style.fontFamily);
 }
 
 /** One of the two colours of `light-dark()`. @param {string} value @param {boolean} isDark */
@@ -98,22 +97,21 @@ function drawNode(context, layout, cell, colours, isSelected, font) {
   if (layout.hasNames) {
     context.font = `${isBad ? 600 : 500} 11px ${font}`;
     context.fillStyle = isBad ? colours.bad : cell.level === 'off' ? colours.soft : colours.ink;
-    const mark = MARKS[cell.level] ?? '';
-    context.fillText(fitted(context, mark + cell.name, cell.width), cell.x, cell.y + 7);
+    context.fillText(fitted(context, `${cell.marks} ${cell.name}`.trim(), cell.width), cell.x, cell.y + 7);
   } else {
     context.fillStyle = isBad ? colours['fill-bad'] : cell.level === 'off' ? colours['fill-off'] : colours.line;
     context.fillRect(cell.x, cell.y, cell.width, 2);
   }
-  if (isBad && cell.id && !layout.hasNames) {
-    // A cross, for those who do not see the colour.
-    context.strokeStyle = colours.bad;
-    context.lineWidth = 1;
-    context.beginPath();
-    context.moveTo(cell.x, cell.y);
-    context.lineTo(cell.x + cell.width, cell.y + cell.height);
-    context.moveTo(cell.x + cell.width, cell.y);
-    context.lineTo(cell.x, cell.y + cell.height);
-    context.stroke();
+}
+
+/** A map without names has no room above the tiles, so the marks cover the first ones. @param {CanvasRenderingContext2D} context @param {Cell[]} cells @param {Record<string, string>} colours @param {string} font */
+function drawMarks(context, cells, colours, font) {
+  context.font = `600 10px ${font}`;
+  for (const { marks, level, x, y } of cells.filter((cell) => cell.marks)) {
+    context.fillStyle = colours.surface;
+    context.fillRect(x, y, context.measureText(marks).width + 2, 11);
+    context.fillStyle = level === 'bad' || level === 'warn' ? colours.bad : colours.ink;
+    context.fillText(marks, x + 1, y + 6);
   }
 }
 

@@ -4,7 +4,7 @@
 
 /**
  * A node, or with an empty `id` the tasks that have none. `isMatch` says of each task whether the filter finds it.
- * @typedef {{id: string, name: string, level: string, tasks: Task[], isMatch: boolean[]}} Column
+ * @typedef {{id: string, name: string, level: string, marks: string, tasks: Task[], isMatch: boolean[]}} Column
  * @typedef {Column & {x: number, y: number, width: number, height: number, across: number}} Cell
  *
  * `size` is that of a tile with the space around it; `head` the height above the tiles.

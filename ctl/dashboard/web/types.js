@@ -1,13 +1,18 @@
-// The rows that the server sends. The server makes them in `src/live/rows.rs` and `src/live/poll.rs`.
+// The rows that the server sends. The server makes them in `src/live/`.
 
 /**
  * What all objects with a name have. Times are in milliseconds since 1970; 0 stands for none.
  * @typedef {{id: string, name: string, stack: string, labels: Record<string, string>, created: number, updated: number}} Named
  *
- * What the leader knows of a node that is a manager.
- * @typedef {{leader: boolean, reachability: string, address: string, version: string}} Manager
+ * A `level` is `ok`, `busy` while something changes, `warn`, `bad`, or `off` if nothing should run or nothing is known.
+ * @typedef {{level: string, text: string}} Verdict
  *
- * @typedef {Named & {state: string, message: string, held: boolean, availability: string, role: string,
+ * A member of the raft group. `must_stay` is why it cannot be demoted.
+ * @typedef {Verdict & {id: string, name: string, address: string, leader: boolean, votes: boolean, lag: number | null,
+ *   must_stay: string}} Manager
+ *
+ * @typedef {Named & Verdict & {state: string, message: string, availability: string, role: string,
+ *   is_certified: boolean, is_simulated: boolean,
  *   manager: Manager | null, address: string, engine: string, platform: string, cpu: number, memory: number,
  *   engine_labels: Record<string, string>, daemon?: string, certificate_until: number}} SwarmNode
  *
@@ -34,7 +39,7 @@
  * An object without an ID has a name. An action without `skep_args` is a command for a machine's shell.
  * @typedef {{kind: string, id: string, name: string}} FindingObject
  * @typedef {{kind: string, object: FindingObject | null, skep_args: string[] | null, line: string}} FindingAction
- * @typedef {{kind: string, is_problem: boolean, is_hint: boolean, title: string, detail: string, advice: string,
+ * @typedef {{kind: string, group: string, level: string, title: string, detail: string, advice: string,
  *   objects: FindingObject[], actions: FindingAction[]}} Finding
  *
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
@@ -47,7 +52,7 @@
  * `unsaved` has the names of the volumes with data that get no backups.
  * @typedef {{id: string, has_repository: boolean, unsaved: string[]}} Protection
  *
- * Of a service. `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
+ * Of a service.
  * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number,
  *   updates?: string, sites: Site[]}} Health
  * @typedef {{name: string, path: string, level: string, text: string}} Site
@@ -63,15 +68,13 @@
  * @typedef {{id: string, created: number, root_until: number, rotates_root: boolean, is_locked: boolean,
  *   address_pools: string[]}} Cluster
  *
- * @typedef {{raft: string, node: string, name: string, address: string, reachable: boolean, learner: boolean,
- *   matched: number, lag: number, progress: string, error: string}} Member
- *
- * @typedef {{id: string, leader: string, leads: boolean, term: number, committed: number, applied: number,
- *   first: number, snapshot: number, log_bytes: number, snapshot_bytes: number, is_slow: boolean,
- *   members: Member[]}} Raft
+ * @typedef {{id: string, has_leader: boolean, term: number, committed: number, applied: number, snapshot: number,
+ *   log_bytes: number, snapshot_bytes: number, is_slow: boolean}} Raft
+ * @typedef {Verdict & {voters: number, working: number, needed: number}} Quorum
  *
  * The row `status` has a state, and `watch` only an error.
- * @typedef {{id: string, state?: string, error: string, version?: string, node?: string}} Daemon
+ * @typedef {{id: string, state?: string, error: string, node?: string,
+ *   managers?: {node: string, address: string}[]}} Daemon
  *
  * What happened to an object; of a task, its failure.
  * @typedef {{key: string, at: number, kind: string, action: string, id: string, changes?: Record<string, string>,
@@ -84,6 +87,6 @@
  *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
  *   volume: Volume[], certificate: Certificate[], health: Health[], backup: BackupSchedule[],
  *   protection: Protection, clustervolume: ClusterVolume[], load: Load, sample: Sample, event: SwarmEvent,
- *   task: Task}} Rows
+ *   quorum: Quorum, headline: Verdict & {more: string[]}, stackhealth: (Verdict & {name: string})[], task: Task}} Rows
  */
 export {};

@@ -1,14 +1,8 @@
 //! Prometheus metrics of a daemon, collected on request, so that an idle daemon spends nothing.
 //! Metrics that SwarmKit has keep its names; ours begin with `skep_`.
 
-mod format;
+use std::{fmt::Write as _, time::UNIX_EPOCH};
 
-use std::{convert::Infallible, fmt::Write as _, time::UNIX_EPOCH};
-
-use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
-use hyper::{body::Bytes, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge, info::Info},
@@ -23,21 +17,11 @@ use skep_proto::{
     swarmkit::{Config, Network, Secret, Service, Task, TaskState, node_status},
 };
 use skep_store::Tables;
-use skep_work::Activity;
-use tokio::{net::TcpListener, sync::Semaphore};
-use tokio_util::sync::CancellationToken;
-use tracing::warn;
 
-use self::format::Format;
 use crate::{
     daemon::{Daemon, State},
     leader::LeaderServices,
 };
-
-/// Maximum concurrent connections; Prometheus needs one.
-const CONNECTIONS_MAX: usize = 16;
-/// Timeout for a request's head, so that idle connections do not block others.
-const HEADER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByState {
@@ -57,58 +41,6 @@ struct ByNetwork {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByActivity {
     activity: String,
-}
-
-/// Serves `/metrics` until `shutdown`.
-pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: CancellationToken) {
-    let room = std::sync::Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let Ok(permit) = room.clone().acquire_owned().await else { return };
-        let stream = tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    warn!(failing = Activity::Listener.id(), %error, "accepting a metrics connection failed");
-                    continue;
-                }
-            },
-            () = shutdown.cancelled() => return,
-        };
-
-        let daemon = daemon.clone();
-        let shutdown = shutdown.clone();
-        tokio::spawn(async move {
-            let _permit = permit;
-            let service = service_fn(move |request| {
-                let response = answer(&request, &daemon);
-                async move { Ok::<_, Infallible>(response) }
-            });
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT)
-                .serve_connection(TokioIo::new(stream), service);
-            tokio::select! {
-                // Errors are ignored: they only mean that the client disconnected.
-                _ = connection => {}
-                () = shutdown.cancelled() => {}
-            }
-        });
-    }
-}
-
-fn answer<B>(request: &Request<B>, daemon: &Daemon) -> Response<Full<Bytes>> {
-    let accept = request.headers().get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let format = Format::wanted(accept);
-    let (status, body) = match (request.method(), request.uri().path()) {
-        (&Method::GET, "/metrics") => (StatusCode::OK, format.rewrite(render(daemon))),
-        (_, "/metrics") => (StatusCode::METHOD_NOT_ALLOWED, "use GET\n".to_owned()),
-        _ => (StatusCode::NOT_FOUND, "metrics are at /metrics\n".to_owned()),
-    };
-    let mut response = Response::new(Full::from(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, format.content_type());
-    response.headers_mut().insert(header::VARY, header::HeaderValue::from_static("accept"));
-    response
 }
 
 /// Renders all metrics of the daemon as OpenMetrics.
@@ -189,6 +121,7 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
 
     let (status, view) = (manager.raft_status(), manager.view());
     register_manager(registry, &status, &view, manager.leader_services());
+    manager.diagnosis().finding_metrics().register(registry);
     let refused = Counter::<u64>::default();
     refused.inc_by(manager.refused_calls());
     registry.register(

@@ -16,10 +16,14 @@ mod wait;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use skep_agent::fleet::{Fleet, FleetOptions};
+use skep_agent::fleet::{Fleet, FleetOptions, default_description};
 use skep_ca::{JoinToken, SecurityConfig};
 use skep_host::outln;
-use skep_proto::skep::{PairRequest, pairing_client::PairingClient};
+use skep_objects::node::SIMULATED_LABEL;
+use skep_proto::{
+    skep::{PairRequest, pairing_client::PairingClient},
+    swarmkit::NodeDescription,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::timeout,
@@ -93,7 +97,8 @@ async fn join_workers(group: &Group, count: usize) -> anyhow::Result<Workers> {
     let (leader, _) = group.leader().await?;
     let (addr, token) = (leader.status().await?.advertise_addr, leader.join_tokens().await?.worker);
     let parsed: JoinToken = token.parse()?;
-    let fleet = || FleetOptions::new(vec![addr.clone()], parsed.clone());
+    let fleet =
+        || FleetOptions { describe, ..FleetOptions::new(vec![addr.clone()], parsed.clone()) };
     let engines = FleetOptions { hostname: "manager-".to_owned(), ..fleet() };
     let engines = Fleet::join(engines, group.managers.len()).await?;
     let mut daemons = Vec::new();
@@ -107,6 +112,14 @@ async fn join_workers(group: &Group, count: usize) -> anyhow::Result<Workers> {
     engines.wait_until_registered(wait::TIMEOUT).await?;
     others.wait_until_registered(wait::TIMEOUT).await?;
     Ok(Workers { addr, token, fleets: [engines, others], daemons })
+}
+
+/// Describes a worker as simulated, so that the managers refuse what needs a machine.
+fn describe(_: usize, hostname: &str) -> NodeDescription {
+    let mut description = default_description(hostname);
+    let labels = &mut description.engine.get_or_insert_default().labels;
+    labels.insert(SIMULATED_LABEL.to_owned(), "true".to_owned());
+    description
 }
 
 /// Starts the demo if it was asked for, and prints the next steps.

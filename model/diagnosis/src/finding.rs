@@ -20,6 +20,19 @@ pub enum Severity {
     Fine,
 }
 
+impl Severity {
+    /// Returns the name of the severity in the output of `skep doctor`, and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Severity::Problem => "problem",
+            Severity::Warning => "warning",
+            Severity::Unchecked => "unchecked",
+            Severity::Note => "note",
+            Severity::Fine => "fine",
+        }
+    }
+}
+
 /// One thing that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
@@ -35,6 +48,8 @@ pub struct Finding {
     pub objects: Vec<Object>,
     /// The advice and commands that resolve the finding.
     pub remedy: Remedy,
+    /// Whether the tasks that it misses are starting, so that it will probably end by itself.
+    pub is_starting: bool,
     /// How far the problem reaches. Only notifications read this, so it is not sent to clients.
     pub extent: Extent,
 }
@@ -59,9 +74,16 @@ impl Extent {
 impl Finding {
     /// A finding without a remedy and objects.
     pub fn new(id: Id, severity: Severity, title: Title, detail: impl Into<String>) -> Finding {
-        let remedy = Remedy::default();
-        let extent = Extent::default();
-        Finding { id, severity, title, detail: detail.into(), objects: Vec::new(), remedy, extent }
+        Finding {
+            id,
+            severity,
+            title,
+            detail: detail.into(),
+            objects: Vec::new(),
+            remedy: Remedy::default(),
+            is_starting: false,
+            extent: Extent::default(),
+        }
     }
 
     /// Creates a problem.
@@ -124,6 +146,12 @@ impl Finding {
     /// Returns whether the finding has the severity `Problem`, so that the operator must act.
     pub fn is_problem(&self) -> bool {
         self.severity == Severity::Problem
+    }
+
+    /// Returns whether somebody should be told of the finding. Advice on a spec is printed when it
+    /// is deployed, and a single crash needs no action.
+    pub fn is_worth_an_alert(&self) -> bool {
+        self.severity <= Severity::Warning && ![Id::ServiceSpec, Id::TaskFailed].contains(&self.id)
     }
 
     /// Returns the actions of the remedy as shell command lines.

@@ -60,6 +60,7 @@ string_enum! {
     /// kind `Run` is only shown.
     ActionKind {
         AbortCanary = "abort-canary",
+        AddManager = "add-manager",
         CancelReboots = "cancel-reboots",
         CancelVolumeOperation = "cancel-volume-operation",
         DemoteNode = "demote-node",
@@ -80,12 +81,14 @@ string_enum! {
         ReplaceLostTasks = "replace-lost-tasks",
         RestartService = "restart-service",
         RollBackService = "roll-back-service",
+        RollBackStack = "roll-back-stack",
         Run = "run",
         RunBackup = "run-backup",
         ShowBackups = "show-backups",
         ShowLogs = "show-logs",
         ShowManagers = "show-managers",
         ShowService = "show-service",
+        ShowStack = "show-stack",
         UpdateImage = "update-image",
         UpdateNode = "update-node",
     }
@@ -98,7 +101,7 @@ pub struct Action {
     pub risk: Risk,
     /// The type of the action.
     pub kind: ActionKind,
-    /// The service or node that it applies to.
+    /// The service, stack or node that it applies to.
     pub object: Option<Object>,
     /// The command that carries out the action.
     pub command: Command,

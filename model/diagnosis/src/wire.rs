@@ -2,7 +2,7 @@
 
 use skep_proto::skep::{DiagnosisAction, DiagnosisFinding, DiagnosisObject, DiagnosisSeverity};
 
-use crate::{Action, Command, Extent, Finding, Id, Object, Remedy, Risk, Severity, Title};
+use crate::{Action, Command, Finding, Id, Object, Remedy, Risk, Severity, Title};
 
 impl From<Finding> for DiagnosisFinding {
     fn from(finding: Finding) -> DiagnosisFinding {
@@ -20,6 +20,7 @@ impl From<Finding> for DiagnosisFinding {
             advice: finding.remedy.text,
             objects: finding.objects.into_iter().map(Into::into).collect(),
             actions: finding.remedy.actions.into_iter().map(Into::into).collect(),
+            is_starting: finding.is_starting,
         }
     }
 }
@@ -40,8 +41,8 @@ impl From<DiagnosisFinding> for Finding {
         let objects = finding.objects.into_iter().map(Into::into).collect();
         let actions = finding.actions.into_iter().map(Into::into).collect();
         let remedy = Remedy { text: finding.advice, safe_text: String::new(), actions };
-        let extent = Extent::default();
-        Finding { id, severity, title, detail: finding.what, objects, remedy, extent }
+        let is_starting = finding.is_starting;
+        Finding { objects, remedy, is_starting, ..Finding::new(id, severity, title, finding.what) }
     }
 }
 

@@ -11,6 +11,9 @@ use skep_store::{By, Tables};
 /// Prefix of the engine version that our own nodes report; they run no engine.
 const SKEP_VERSION_PREFIX: &str = "skep-";
 
+/// The engine label of the workers of `skepd dev`.
+pub const SIMULATED_LABEL: &str = "skep.simulated";
+
 /// The port of the engines' gossip; they know no other.
 pub const GOSSIP_PORT: u16 = 7946;
 
@@ -19,6 +22,12 @@ pub const GOSSIP_PORT: u16 = 7946;
 pub fn has_no_engine(description: Option<&NodeDescription>) -> bool {
     let engine = description.and_then(|description| description.engine.as_ref());
     engine.is_some_and(|engine| engine.engine_version.starts_with(SKEP_VERSION_PREFIX))
+}
+
+/// Returns whether the node is a worker of `skepd dev`, which has no machine.
+pub fn is_simulated(node: &Node) -> bool {
+    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
+    engine.is_some_and(|engine| engine.labels.contains_key(SIMULATED_LABEL))
 }
 
 /// Returns the major and minor version of the node's Docker Engine.

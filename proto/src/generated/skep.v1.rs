@@ -2623,6 +2623,9 @@ pub struct HiddenValues {
         ::prost::alloc::string::String,
         ::prost::bytes::Bytes,
     >,
+    /// The digests of the stored variables that the shell or a file has overridden. Not set before 0.8.
+    #[prost(message, optional, tag = "3")]
+    pub overridden: ::core::option::Option<hidden_values::Digests>,
 }
 /// Nested message and enum types in `HiddenValues`.
 pub mod hidden_values {
@@ -2633,6 +2636,15 @@ pub mod hidden_values {
         pub values: ::prost::alloc::collections::BTreeMap<
             ::prost::alloc::string::String,
             ::prost::alloc::string::String,
+        >,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct Digests {
+        #[prost(btree_map = "string, fixed64", tag = "1")]
+        pub by_name: ::prost::alloc::collections::BTreeMap<
+            ::prost::alloc::string::String,
+            u64,
         >,
     }
 }
@@ -8472,6 +8484,24 @@ pub struct DiagnoseResponse {
     /// The members of the raft group; outside of a swarm, and on a worker, this daemon alone.
     #[prost(message, repeated, tag = "2")]
     pub managers: ::prost::alloc::vec::Vec<DiagnosisManager>,
+    /// Absent outside of a raft group, and before 0.8.
+    #[prost(message, optional, tag = "3")]
+    pub quorum: ::core::option::Option<Quorum>,
+}
+/// Whether the managers can change the swarm. Managers that do not vote yet are not counted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quorum {
+    #[prost(uint32, tag = "1")]
+    pub voters: u32,
+    /// The node IDs of the voters that do not work.
+    #[prost(string, repeated, tag = "2")]
+    pub lost_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many more may fail. Not set without a majority.
+    #[prost(uint32, optional, tag = "3")]
+    pub margin: ::core::option::Option<u32>,
+    /// Whether a majority works, and has a leader.
+    #[prost(bool, tag = "4")]
+    pub has_leader: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiagnosisFinding {
@@ -8494,6 +8524,9 @@ pub struct DiagnosisFinding {
     /// In the order in which they are to be run.
     #[prost(message, repeated, tag = "9")]
     pub actions: ::prost::alloc::vec::Vec<DiagnosisAction>,
+    /// Whether the tasks that it misses are starting, so that it will probably end by itself.
+    #[prost(bool, tag = "10")]
+    pub is_starting: bool,
 }
 /// An object that a finding is about.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8514,7 +8547,7 @@ pub struct DiagnosisAction {
     /// What it does: lower case with dashes, such as "roll-back-service". Newer releases may add kinds.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// The service or node that it applies to; may be absent.
+    /// The service, stack or node that it applies to; may be absent.
     #[prost(message, optional, tag = "2")]
     pub object: ::core::option::Option<DiagnosisObject>,
     /// The arguments of `skep`. Empty if it is a command for a machine's shell.
@@ -8553,6 +8586,83 @@ pub struct ListServiceHealthRequest {}
 pub struct ListServiceHealthResponse {
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<ServiceHealth>,
+    /// Empty before 0.8.
+    #[prost(message, repeated, tag = "2")]
+    pub stacks: ::prost::alloc::vec::Vec<StackHealth>,
+}
+/// What people are told about a service or a stack.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthVerdict {
+    #[prost(enumeration = "health_verdict::Level", tag = "1")]
+    pub level: i32,
+    /// A few words, such as "partly stopped".
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `HealthVerdict`.
+pub mod health_verdict {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Level {
+        /// There is no leader, so the stored state may be out of date.
+        Unknown = 0,
+        /// A job between its runs.
+        Idle = 1,
+        Running = 2,
+        /// A service that is no job is scaled to 0, or has exited with code 0.
+        Stopped = 3,
+        Changing = 4,
+        /// A task, an update or a deployment has failed, but the services run or are starting.
+        Warning = 5,
+        Problem = 6,
+    }
+    impl Level {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "LEVEL_UNKNOWN",
+                Self::Idle => "LEVEL_IDLE",
+                Self::Running => "LEVEL_RUNNING",
+                Self::Stopped => "LEVEL_STOPPED",
+                Self::Changing => "LEVEL_CHANGING",
+                Self::Warning => "LEVEL_WARNING",
+                Self::Problem => "LEVEL_PROBLEM",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LEVEL_UNKNOWN" => Some(Self::Unknown),
+                "LEVEL_IDLE" => Some(Self::Idle),
+                "LEVEL_RUNNING" => Some(Self::Running),
+                "LEVEL_STOPPED" => Some(Self::Stopped),
+                "LEVEL_CHANGING" => Some(Self::Changing),
+                "LEVEL_WARNING" => Some(Self::Warning),
+                "LEVEL_PROBLEM" => Some(Self::Problem),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StackHealth {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub verdict: ::core::option::Option<HealthVerdict>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceHealth {
@@ -8579,6 +8689,11 @@ pub struct ServiceHealth {
     /// Set if its tasks run, and it has ingress ports that some nodes cannot serve.
     #[prost(message, optional, tag = "9")]
     pub ingress_without_ipvs: ::core::option::Option<IpvsSupport>,
+    /// Combines the level with the sites and with recent failures. Absent before 0.8.
+    #[prost(message, optional, tag = "10")]
+    pub verdict: ::core::option::Option<HealthVerdict>,
+    #[prost(string, tag = "11")]
+    pub service_name: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {
@@ -8725,7 +8840,7 @@ pub mod diagnosis_client {
                 .unary("/skep.v1.Diagnosis/Diagnose", request.into_request())
                 .await
         }
-        /// How each service is doing, by the rules of Diagnose, from what this manager has stored.
+        /// How each service and stack is doing, by the rules of Diagnose, from what this manager has stored.
         pub async fn list_service_health(
             &mut self,
             request: impl tonic::IntoRequest<super::ListServiceHealthRequest>,
@@ -8755,7 +8870,7 @@ pub mod diagnosis_server {
             &self,
             request: tonic::Request<super::DiagnoseRequest>,
         ) -> Result<tonic::Response<super::DiagnoseResponse>, tonic::Status>;
-        /// How each service is doing, by the rules of Diagnose, from what this manager has stored.
+        /// How each service and stack is doing, by the rules of Diagnose, from what this manager has stored.
         async fn list_service_health(
             &self,
             request: tonic::Request<super::ListServiceHealthRequest>,

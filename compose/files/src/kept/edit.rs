@@ -9,7 +9,7 @@ use std::{
 use prost::bytes::Bytes;
 use skep_proto::skep::{BoundPath, ProjectFiles};
 
-use super::Trace;
+use super::{Trace, values::variable_digest};
 use crate::{
     ComposeProject, Error, Project, Search, Selection, Source,
     source::{
@@ -96,8 +96,9 @@ impl Edit {
         // A secret that came from the shell or a file keeps its content.
         let mut stored = self.stored.clone();
         for origin in &self.kept.payloads {
-            if !self.kept.stored_variables.contains(&origin.variable) {
-                stored.remove(&origin.variable);
+            let name = &origin.variable;
+            if !self.kept.stored_variables.contains(name) && !self.was_stored_since(name) {
+                stored.remove(name);
             }
         }
         Source {
@@ -160,9 +161,21 @@ impl Edit {
         self.supplied(path).or_else(text).or_else(withheld).or(has_values.then(Bytes::new))
     }
 
-    /// Returns the values that the deployment read from the variable file at `path`.
+    /// Returns the values that the deployment read from the variable file at `path`, and that still
+    /// apply.
     pub(crate) fn kept_values(&self, path: &Path) -> Values {
-        self.values_of(path).cloned().unwrap_or_default()
+        let mut values = self.values_of(path).cloned().unwrap_or_default();
+        values.retain(|name, _| !self.was_stored_since(name));
+        values
+    }
+
+    /// Returns whether a variable has got a stored value since the deployment. That is the user's
+    /// latest word, so it replaces the kept one.
+    fn was_stored_since(&self, name: &str) -> bool {
+        let overridden = self.kept.hidden.as_ref().and_then(|hidden| hidden.overridden.as_ref());
+        self.stored.get(name).zip(overridden).is_some_and(|(value, overridden)| {
+            overridden.by_name.get(name) != Some(&variable_digest(name, value))
+        })
     }
 
     fn values_of(&self, path: &Path) -> Option<&Values> {

@@ -7,12 +7,13 @@ use std::{
 };
 
 use skep_input::TEXT_BYTES_MAX;
-use skep_proto::skep::HiddenValues;
+use skep_proto::skep::{HiddenValues, hidden_values::Digests};
 
 use super::trace::Noted;
 use crate::{
     Project,
     source::{ValueSource, WORKING_FOLDER_VARIABLE, unkept_files},
+    translation::salted_digest,
 };
 
 impl Project {
@@ -44,7 +45,28 @@ impl Project {
                 hidden.variables.entry(key).or_default().values.insert(name.clone(), value.clone());
             }
         }
+        hidden.overridden = Some(self.overridden_variables(&noted));
         hidden
+    }
+
+    /// Returns the stored variables for which the project has used another source.
+    fn overridden_variables(&self, noted: &Noted) -> Digests {
+        let has_other_source = |name: &&String| {
+            noted.values[*name].keys().any(|source| *source != ValueSource::Stored)
+        };
+        let used = noted.stored_variables();
+        let of_payloads = noted.payloads.values().map(|origin| &origin.variable);
+        let names = noted.values.keys().filter(has_other_source);
+        let names = names.chain(of_payloads.filter(|name| !used.contains(name)));
+
+        // An edit hides the stored values of the secrets that it reuses from its project.
+        let stored = |name: &String| match self.file_system.edit() {
+            Some(edit) => edit.stored.get(name).map(String::as_str),
+            None => self.variables.stored(name),
+        };
+        let digests =
+            names.filter_map(|name| Some((name.clone(), variable_digest(name, stored(name)?))));
+        Digests { by_name: digests.collect() }
     }
 
     /// Returns the existing files named by `env_file` and similar fields, keyed by their paths in
@@ -53,6 +75,11 @@ impl Project {
         let read = unkept_files(&self.tree).into_iter().filter(|path| self.file_system.has(path));
         read.map(|path| (self.layout.kept_path(&path), path)).collect()
     }
+}
+
+/// Returns the digest by which a later edit sees that a stored variable has changed.
+pub(super) fn variable_digest(name: &str, value: &str) -> u64 {
+    salted_digest(name.as_bytes(), value.as_bytes())
 }
 
 impl Noted {

@@ -47,6 +47,7 @@ use skep_proto::{
     swarmkit::{ContainerSpec, ServiceSpec},
 };
 
+pub(crate) use self::inputs::salted_digest;
 pub use self::{
     binds::{Checkout, FileMerge, MergeBase, shell_option, shell_word},
     groups::common_platforms,

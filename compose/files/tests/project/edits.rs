@@ -90,3 +90,51 @@ fn an_edit_names_what_it_lacks_and_reads_nothing_of_this_machine() {
     let without_needs = "services: {web: {image: app}}";
     edited(&kept, &[("compose.yaml", without_needs)], "").unwrap();
 }
+
+/// Edits the files without a change while TAG and KEY have this stored value. Returns the image,
+/// whether the secret of KEY is reused, and the files that the swarm then keeps.
+fn with_stored(kept: ProjectFiles, value: &str) -> (String, bool, ProjectFiles) {
+    let stored = ["TAG", "KEY"].map(|name| (name.to_owned(), value.to_owned())).into();
+    let edit = Edit { deployment: 1, kept, stored, ..Edit::default() };
+    let Edited::Stack(project) = edit.load("shop").unwrap() else { panic!("a Compose project") };
+    let services = project.objects("shop").unwrap().services;
+    let images = services.iter().map(|service| crate::container(&service.spec).image.clone());
+    let image = images.into_iter().find(|image| image.starts_with("app:")).unwrap();
+    let reused = project.reused_payloads().unwrap().secrets;
+    (image, reused.iter().any(|name| name.ends_with("variable")), project.kept_files())
+}
+
+#[test]
+fn a_value_that_was_stored_after_the_deployment_replaces_the_kept_one() {
+    let (_, kept) = deployed(&files());
+
+    let (image, is_secret_reused, _) = with_stored(kept, "later");
+
+    assert_eq!((&*image, is_secret_reused), ("app:later", false));
+}
+
+#[test]
+fn a_stored_value_that_the_deployment_has_overridden_stays_overridden_until_it_changes() {
+    let mut files = files();
+    files.source.stored = ["TAG", "KEY"].map(|name| (name.to_owned(), "old".to_owned())).into();
+    let (_, mut kept) = deployed(&files);
+
+    for _ in 0..2 {
+        let (image, is_secret_reused, next) = with_stored(kept, "old");
+        assert_eq!((&*image, is_secret_reused), ("app:hunter0", true));
+        kept = next;
+    }
+
+    let (image, is_secret_reused, _) = with_stored(kept, "new");
+    assert_eq!((&*image, is_secret_reused), ("app:new", false));
+}
+
+#[test]
+fn the_files_of_an_older_release_keep_their_values() {
+    let (_, mut kept) = deployed(&files());
+    kept.hidden.as_mut().unwrap().overridden = None;
+
+    let (image, is_secret_reused, _) = with_stored(kept, "of unknown age");
+
+    assert_eq!((&*image, is_secret_reused), ("app:hunter0", true));
+}

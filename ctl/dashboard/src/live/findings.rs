@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity};
+use skep_docker_json::words::capitalized;
 use skep_proto::skep::{
     DiagnoseRequest, DiagnoseResponse, DiagnosisFinding, DiagnosisManager, GetRepositoryRequest,
     diagnosis_client::DiagnosisClient, repository_client::RepositoryClient,
@@ -14,7 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     Live,
     listing::IDLE_INTERVAL,
-    tables::{Kind, Phase},
+    tables::{Kind, Phase, Tables},
+    verdicts::{self, Diagnosis},
 };
 
 /// A diagnosis reads all tasks and writes to the managers' disks. The delay after it is this many
@@ -28,19 +30,22 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(30);
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The actions of a finding that a page offers.
 const ACTIONS_MAX: usize = 3;
-/// Enough objects to tell whether a finding is about a single one.
-const OBJECTS_MAX: usize = 2;
 /// The notes that pages show.
-const SHOWN_HINTS: [Id; 2] = [Id::ImageOutdated, Id::Rebooting];
-/// The page of each service shows the hint about its new image.
-const HINT_OBJECTS_MAX: usize = 500;
+const SHOWN_NOTES: [Id; 3] = [Id::ImageOutdated, Id::QuorumMargin, Id::Rebooting];
+/// The page of each of these objects shows the finding.
+const OBJECTS_MAX: usize = 500;
+/// The findings about the tasks of a service, which pages show as one problem. The first that
+/// applies is the likely cause of the others.
+const SYMPTOMS: [Id; 5] =
+    [Id::ServiceUpdate, Id::ServiceFailures, Id::StickySlots, Id::ServiceReplicas, Id::TaskFailed];
 
 #[derive(Serialize)]
 struct Row<'f> {
     kind: &'f str,
-    is_problem: bool,
-    is_hint: bool,
-    title: &'f str,
+    /// The same for the findings that make one problem.
+    group: String,
+    level: &'static str,
+    title: String,
     detail: &'f str,
     advice: &'f str,
     objects: Vec<ObjectRow<'f>>,
@@ -85,22 +90,27 @@ pub async fn run(live: Live, channel: Channel) {
     let mut client = DiagnosisClient::new(channel.clone());
     loop {
         if !live.has_browsers() {
-            live.change(|tables| tables.remove(Kind::Finding, "all"));
+            set(&live, None);
             sleep(IDLE_INTERVAL).await;
             continue;
         }
-        let began = Instant::now();
+
+        let (began, group) = (Instant::now(), live.change(|tables| tables.verdicts.group()));
         match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
             Ok(Ok(answer)) => {
                 let answer = answer.into_inner();
                 let has_repository = has_repository(channel.clone(), &answer).await;
                 set_protection(&live, has_repository, &answer.findings);
-                set(&live, answer.findings);
                 set_backups(&live, &answer.managers);
+                let findings = in_order(answer.findings);
+                set(&live, Some(Diagnosis { findings, quorum: answer.quorum, group }));
             }
-            Ok(Err(_)) | Err(_) => live.change(|tables| tables.remove(Kind::Finding, "all")),
+            Ok(Err(_)) | Err(_) => set(&live, None),
         }
-        sleep((DELAY_FACTOR * began.elapsed()).clamp(DELAY_MIN, DELAY_MAX)).await;
+
+        let delay = (DELAY_FACTOR * began.elapsed()).clamp(DELAY_MIN, DELAY_MAX);
+        // A change of the raft group ends the delay early.
+        let _ = timeout(delay, live.group_changed.notified()).await;
     }
 }
 
@@ -144,41 +154,76 @@ fn set_protection(live: &Live, has_repository: bool, findings: &[DiagnosisFindin
     live.change(|tables| tables.set(Kind::Protection, "all", 0, Phase::default(), &row));
 }
 
-fn set(live: &Live, findings: Vec<DiagnosisFinding>) {
-    let findings = findings.into_iter().map(Finding::from);
-    let is_hint = |finding: &Finding| finding.severity > Severity::Warning;
-    let wrong = Vec::from_iter(
-        findings.filter(|finding| !is_hint(finding) || SHOWN_HINTS.contains(&finding.id)),
-    );
-    live.change(|tables| {
-        // A daemon and its engine share a row. An action still applies to only one of them.
-        let object_row = |object| {
-            let row = ObjectRow::from(object);
-            ObjectRow { id: tables.paired.row_id(&row.id), ..row }
-        };
-        let rows = Vec::from_iter(wrong.iter().map(|finding| {
-            Row {
-                kind: finding.id.as_str(),
-                is_problem: finding.is_problem(),
-                is_hint: is_hint(finding),
-                title: finding.title.as_str(),
-                detail: &finding.detail,
-                advice: &finding.remedy.text,
-                objects: finding
-                    .objects
-                    .iter()
-                    .take(if is_hint(finding) { HINT_OBJECTS_MAX } else { OBJECTS_MAX })
-                    .map(object_row)
-                    .collect(),
-                actions: finding
-                    .remedy
-                    .actions
-                    .iter()
-                    .take(ACTIONS_MAX)
-                    .map(ActionRow::from)
-                    .collect(),
-            }
-        }));
-        tables.set(Kind::Finding, "all", 0, Phase::default(), &rows);
+/// Returns the findings by severity, and causes before their symptoms.
+fn in_order(findings: Vec<DiagnosisFinding>) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(findings.into_iter().map(Finding::from));
+    findings.sort_by_key(|finding| {
+        (finding.severity, SYMPTOMS.iter().position(|id| *id == finding.id))
     });
+    findings
+}
+
+/// Returns the key of the problem that a finding belongs to. It does not depend on the other
+/// findings, so that details stay open.
+pub fn group_key(finding: &Finding) -> String {
+    let main = finding.objects.first().map_or("", |object| match &*object.id {
+        "" => &object.name,
+        id => id,
+    });
+    if SYMPTOMS.contains(&finding.id) {
+        format!("tasks {main}")
+    } else {
+        format!("{} {} {main}", finding.id, finding.title.as_str())
+    }
+}
+
+/// Returns the title of a finding, after the name of its object if it has only one of that kind.
+pub fn heading(finding: &Finding) -> String {
+    let title = finding.title.as_str();
+    match &finding.objects[..] {
+        [first, second, ..] if first.kind == second.kind => capitalized(title),
+        [first, ..] if !first.name.is_empty() => format!("{}: {title}", first.name),
+        _ => capitalized(title),
+    }
+}
+
+/// Returns the class of a finding, or `None` if pages do not list it.
+fn level(finding: &Finding) -> Option<&'static str> {
+    match finding.severity {
+        // The verdict on the service says that it starts.
+        _ if finding.is_starting => None,
+        Severity::Problem => Some("bad"),
+        Severity::Warning => Some("warn"),
+        Severity::Unchecked => Some("off"),
+        Severity::Note if SHOWN_NOTES.contains(&finding.id) => Some("hint"),
+        Severity::Note | Severity::Fine => None,
+    }
+}
+
+fn set(live: &Live, diagnosis: Option<Diagnosis>) {
+    live.change(|tables| {
+        let rows = diagnosis.as_ref().map(|diagnosis| {
+            Vec::from_iter(diagnosis.findings.iter().filter_map(|finding| row(tables, finding)))
+        });
+        tables.set_known(Kind::Finding, "all", rows);
+        verdicts::change(tables, |verdicts| verdicts.diagnosis = diagnosis);
+    });
+}
+
+fn row<'f>(tables: &Tables, finding: &'f Finding) -> Option<Row<'f>> {
+    // A daemon and its engine share a row. An action still applies to only one of them.
+    let object_row = |object| {
+        let row = ObjectRow::from(object);
+        ObjectRow { id: tables.paired.row_id(&row.id), ..row }
+    };
+    Some(Row {
+        level: level(finding)?,
+        kind: finding.id.as_str(),
+        group: group_key(finding),
+        title: heading(finding),
+        detail: &finding.detail,
+        advice: &finding.remedy.text,
+        objects: finding.objects.iter().take(OBJECTS_MAX).map(object_row).collect(),
+        actions: finding.remedy.actions.iter().take(ACTIONS_MAX).map(ActionRow::from).collect(),
+    })
 }

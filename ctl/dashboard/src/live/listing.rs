@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Live,
-    tables::{Kind, Phase},
+    tables::{Kind, Tables},
 };
 
 /// Interval between checks for a connected browser while there is none.
@@ -25,18 +25,24 @@ pub async fn follow<F: Future<Output = Option<Value>>>(
     kind: Kind,
     list: impl Fn() -> F,
 ) {
+    repeat(live, list, |tables, rows| tables.set_known(kind, "all", rows)).await;
+}
+
+/// Passes each result of `list` to `set`, and `None` while none is known. Never returns.
+pub async fn repeat<T, F: Future<Output = Option<T>>>(
+    live: Live,
+    list: impl Fn() -> F,
+    set: impl Fn(&mut Tables, Option<T>),
+) {
     loop {
         let began = Instant::now();
         if !live.has_browsers() {
-            live.change(|tables| tables.remove(kind, "all"));
+            live.change(|tables| set(tables, None));
             sleep(IDLE_INTERVAL).await;
             continue;
         }
-        if let Ok(Some(rows)) = timeout(LIST_TIMEOUT, list()).await {
-            live.change(|tables| tables.set(kind, "all", 0, Phase::default(), &rows));
-        } else {
-            live.change(|tables| tables.remove(kind, "all"));
-        }
+        let result = timeout(LIST_TIMEOUT, list()).await.ok().flatten();
+        live.change(|tables| set(tables, result));
         sleep((DELAY_FACTOR * began.elapsed()).clamp(POLL_INTERVAL, DELAY_MAX)).await;
     }
 }

@@ -6,16 +6,19 @@ mod certificates;
 mod deployment;
 mod findings;
 mod follow;
+mod headline;
 mod health;
 mod history;
 mod listing;
 mod load;
 mod machines;
+mod managers;
 mod poll;
 mod restarts;
 mod rows;
 mod tables;
 mod timeline;
+mod verdicts;
 mod volumes;
 
 use std::{
@@ -61,6 +64,8 @@ struct State {
 pub struct Live {
     state: Arc<Mutex<State>>,
     changed: Arc<Notify>,
+    /// Wakes the diagnosis when the managers are no longer those that it has seen.
+    group_changed: Arc<Notify>,
     /// Changes with each batch.
     published: watch::Sender<()>,
 }
@@ -71,6 +76,7 @@ impl Live {
         Live {
             state: Arc::new(Mutex::new(state)),
             changed: Arc::default(),
+            group_changed: Arc::default(),
             published: watch::Sender::new(()),
         }
     }
@@ -82,7 +88,7 @@ impl Live {
         tasks.spawn(live.clone().publish());
         tasks.spawn(follow::run(live.clone(), channel.clone()));
         tasks.spawn(timeline::run(live.clone(), backend.clone()));
-        tasks.spawn(poll::ask_leader(live.clone(), backend));
+        tasks.spawn(poll::follow_addresses(live.clone(), backend));
         tasks.spawn(findings::run(live.clone(), channel.clone()));
         tasks.spawn(health::run(live.clone(), channel.clone()));
         tasks.spawn(volumes::run(live.clone(), channel.clone()));

@@ -4,22 +4,21 @@
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
+use serde_json::{Value, json};
+use skep_ca::Role;
 use skep_client::{backend::Backend, channel::Channel};
-use skep_proto::{
-    skep::{
-        DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest,
-        GetStatusResponse, NetworkShortagesRequest, NetworkUsageRequest,
-        daemon_client::DaemonClient, raft_admin_client::RaftAdminClient,
-    },
-    swarmkit::{ListNodesRequest, NodeRole, list_nodes_request::Filters},
+use skep_proto::skep::{
+    DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest, GetStatusResponse,
+    NetworkShortagesRequest, NetworkUsageRequest, daemon_client::DaemonClient,
+    raft_admin_client::RaftAdminClient,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tonic::Status;
 
 use super::{
-    Live, rows,
-    tables::{Kind, Phase},
-    unix_ms,
+    Live,
+    tables::{Kind, Phase, Tables},
+    unix_ms, verdicts,
 };
 
 /// Interval between polls.
@@ -51,8 +50,15 @@ pub async fn run(live: Live, channel: Channel) {
             Ok(_) => within(raft_admin.get_raft_status(request)).await.ok(),
             Err(_) => None,
         };
-        set_daemon(&live, &status);
-        set_raft(&live, raft.as_ref());
+        live.change(|tables| {
+            set_daemon(tables, &status);
+            tables.set_known(Kind::Raft, "status", raft.as_ref().map(raft_row));
+            let before = tables.verdicts.group();
+            verdicts::change(tables, |verdicts| verdicts.raft.clone_from(&raft));
+            if tables.verdicts.group() != before {
+                live.group_changed.notify_one();
+            }
+        });
         let Some(raft) = raft else { continue };
         if number % POLLS_PER_SAMPLE == 1 {
             sampler.take(&live, &raft);
@@ -60,32 +66,15 @@ pub async fn run(live: Live, channel: Channel) {
     }
 }
 
-/// Polls what only the leader knows: the state of the managers, and which addresses are in use.
-/// Without a leader this takes long, and nothing else may wait for it.
-pub async fn ask_leader(live: Live, backend: Backend) {
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut usage_due = Instant::now();
+/// Polls which addresses are in use. Only the leader knows that, so it takes long without one, and
+/// nothing else may wait for it. Never returns.
+pub async fn follow_addresses(live: Live, backend: Backend) {
     loop {
-        ticks.tick().await;
         let asked = Instant::now();
-        if asked >= usage_due {
-            // After an error the old numbers stay.
-            let rest =
-                set_usage(&live, &backend).await.map(|()| USAGE_DELAY_FACTOR * asked.elapsed());
-            usage_due = asked + rest.unwrap_or_default().clamp(USAGE_DELAY_MIN, USAGE_DELAY_MAX);
-        }
-        let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
-        let request = ListNodesRequest { filters: Some(filters) };
-        let Ok(found) = within(backend.control().list_nodes(request)).await else { continue };
-        let managers: Vec<_> = found.nodes.iter().filter(|n| n.manager_status.is_some()).collect();
-        live.change(|tables| {
-            let ids: Vec<String> = managers.iter().map(|n| tables.paired.row_id(&n.id)).collect();
-            tables.retain(Kind::Manager, |id| ids.iter().any(|current| current == id));
-            for (id, node) in ids.iter().zip(managers) {
-                tables.set(Kind::Manager, id, 0, Phase::default(), &rows::manager(node));
-            }
-        });
+        // After an error the old numbers stay.
+        let delay = set_usage(&live, &backend).await.map(|()| USAGE_DELAY_FACTOR * asked.elapsed());
+        sleep_until(asked + delay.unwrap_or_default().clamp(USAGE_DELAY_MIN, USAGE_DELAY_MAX))
+            .await;
     }
 }
 
@@ -105,100 +94,47 @@ async fn within<T>(
     Ok(timeout(CALL_TIMEOUT, answer).await.map_err(timed_out)??.into_inner())
 }
 
-fn set(live: &Live, kind: Kind, id: &str, row: &impl Serialize) {
-    live.change(|tables| tables.set(kind, id, 0, Phase::default(), row));
-}
-
-fn set_daemon(live: &Live, status: &Result<GetStatusResponse, Status>) {
-    #[derive(Serialize)]
-    struct Row<'s> {
-        state: &'static str,
-        error: &'s str,
-        version: &'s str,
-        node: &'s str,
-    }
+fn set_daemon(tables: &mut Tables, status: &Result<GetStatusResponse, Status>) {
     let row = match status {
-        Err(error) => Row { state: "lost", error: reason(error), version: "", node: "" },
-        Ok(status) => Row {
-            state: match status.state() {
+        Err(error) => json!({ "state": "lost", "error": reason(error) }),
+        Ok(status) => {
+            let state = match status.state() {
                 DaemonState::Unspecified => "unknown",
                 DaemonState::Inactive => "inactive",
                 DaemonState::Pending => "pending",
+                DaemonState::Active if status.role == Role::Worker.organizational_unit() => {
+                    "worker"
+                }
                 DaemonState::Active => "active",
                 DaemonState::Locked => "locked",
                 DaemonState::Error => "error",
-            },
-            error: &status.error,
-            version: &status.version,
-            node: skep_client::machines::own_id(status),
-        },
+            };
+            let others = status.managers.iter().filter(|peer| peer.node_id != status.node_id);
+            let others = others.map(
+                |peer| json!({ "node": tables.paired.row_id(&peer.node_id), "address": peer.addr }),
+            );
+            json!({
+                "state": state,
+                "error": status.error,
+                "node": skep_client::machines::own_id(status),
+                "managers": Vec::from_iter(others),
+            })
+        }
     };
-    set(live, Kind::Daemon, "status", &row);
+    tables.set_known(Kind::Daemon, "status", Some(row));
 }
 
-fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
-    #[derive(Serialize)]
-    struct Row<'s> {
-        /// Node ID of the leader; empty if there is none.
-        leader: String,
-        /// Whether this manager leads, and so knows how far the others are.
-        leads: bool,
-        term: u64,
-        committed: u64,
-        applied: u64,
-        first: u64,
-        snapshot: u64,
-        log_bytes: u64,
-        snapshot_bytes: u64,
-        is_slow: bool,
-        members: Vec<Member<'s>>,
-    }
-    #[derive(Serialize)]
-    struct Member<'s> {
-        raft: String,
-        node: String,
-        name: &'s str,
-        address: &'s str,
-        reachable: bool,
-        learner: bool,
-        matched: u64,
-        lag: u64,
-        progress: &'s str,
-        error: &'s str,
-    }
-    let Some(status) = status else {
-        // The last known Raft status may be out of date.
-        live.change(|tables| tables.remove(Kind::Raft, "status"));
-        return;
-    };
-    let row_id = |id: &str| live.change(|tables| tables.paired.row_id(id));
-    let leader = status.members.iter().find(|member| member.raft_id == status.leader_raft_id);
-    let members = status.members.iter().map(|member| Member {
-        raft: format!("{:x}", member.raft_id),
-        node: row_id(&member.node_id),
-        name: &member.hostname,
-        address: &member.addr,
-        reachable: member.reachable || member.raft_id == status.raft_id,
-        learner: member.learner,
-        matched: member.match_index,
-        lag: member.lag_entries,
-        progress: &member.progress,
-        error: &member.last_error,
-    });
-    let row = Row {
-        leader: leader.map(|leader| row_id(&leader.node_id)).unwrap_or_default(),
-        leads: status.raft_id == status.leader_raft_id,
-        term: status.term,
-        committed: status.commit_index,
-        applied: status.applied_index,
-        first: status.first_index,
-        snapshot: status.snapshot_index,
-        log_bytes: status.log_bytes,
-        snapshot_bytes: status.snapshot_bytes,
-        is_slow: status.swarmkit_compatible,
-        members: members.collect(),
-    };
-    set(live, Kind::Raft, "status", &row);
+fn raft_row(status: &GetRaftStatusResponse) -> Value {
+    json!({
+        "has_leader": status.leader_raft_id != 0,
+        "term": status.term,
+        "committed": status.commit_index,
+        "applied": status.applied_index,
+        "snapshot": status.snapshot_index,
+        "log_bytes": status.log_bytes,
+        "snapshot_bytes": status.snapshot_bytes,
+        "is_slow": status.swarmkit_compatible,
+    })
 }
 
 async fn set_usage(live: &Live, backend: &Backend) -> Result<(), Status> {
@@ -278,6 +214,6 @@ impl Sampler {
             (writes * 10.0).round() / 10.0,
             now.term.saturating_sub(last.term),
         );
-        set(live, Kind::Sample, &format!("{:015}", now.at), &row);
+        live.change(|tables| tables.set_known(Kind::Sample, &format!("{:015}", now.at), Some(row)));
     }
 }

@@ -6,15 +6,17 @@ use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use serde::Serialize;
 use skep_docker_json::words;
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::{node::is_simulated, update_phase::UpdatePhase};
 use skep_proto::{
     lost_nodes::held_reason,
+    moves::Drain,
     prost_types::Timestamp,
     skep::TaskSummary,
     summary::{image, reservations},
     swarmkit::{
-        Annotations, Cluster, Config, Meta, Network, Node, NodeRole, PortConfig, Secret, Service,
-        TaskSpec, TaskState, service_spec::Mode,
+        Annotations, Cluster, Config, Meta, Network, Node, NodeRole, NodeSpec, PortConfig, Secret,
+        Service, TaskSpec, TaskState, node_spec::Availability, node_status::State,
+        service_spec::Mode,
     },
 };
 
@@ -84,9 +86,13 @@ pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
         head: Head<'n>,
         state: &'static str,
         message: Cow<'n, str>,
-        held: bool,
+        level: &'static str,
+        text: &'static str,
+        is_simulated: bool,
         availability: &'static str,
         role: &'static str,
+        /// Whether the managers have issued it a certificate, and granted it that role.
+        is_certified: bool,
         address: &'n str,
         engine: &'n str,
         platform: String,
@@ -107,41 +113,42 @@ pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
         head(node.spec.as_ref().and_then(|s| s.annotations.as_ref()), node.meta.as_ref());
     head.name = description.map_or("", |description| &description.hostname);
     let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
+    let (level, text) = node_status(node);
+    let certificate_until =
+        node.certificate.as_ref().map_or(0, |issued| until(&issued.certificate));
     Row {
         head,
         daemon,
         state: words::node_state(node),
         message: status.map_or("".into(), |status| brief(&status.message)),
-        held: held_reason(node).is_some(),
+        level,
+        text,
+        is_simulated: is_simulated(node),
         availability: words::availability(node),
         role: words::role(desired),
+        is_certified: certificate_until > 0 && node.role() == desired,
         address: status.map_or("", |status| &status.addr),
         engine: engine.map_or("", |engine| &engine.engine_version),
         platform: platform.map(|p| format!("{}/{}", p.os, p.architecture)).unwrap_or_default(),
         cpu: resources.map_or(0, |resources| resources.nano_cpus),
         memory: resources.map_or(0, |resources| resources.memory_bytes),
         engine_labels: engine.map(|engine| shortened(&engine.labels)).unwrap_or_default(),
-        certificate_until: node.certificate.as_ref().map_or(0, |issued| until(&issued.certificate)),
+        certificate_until,
     }
 }
 
-/// Builds the row with the leader's view of a raft member, which the store does not have. Returns
-/// `None` for other nodes.
-pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
-    #[derive(Serialize)]
-    struct Row<'n> {
-        leader: bool,
-        reachability: &'static str,
-        address: &'n str,
-        version: &'n str,
+/// Returns the class and the words for the stored state and the availability of a node.
+fn node_status(node: &Node) -> (&'static str, &'static str) {
+    let availability = node.spec.as_ref().map(NodeSpec::availability).unwrap_or_default();
+    match (node.status.as_ref().map(|status| status.state()).unwrap_or_default(), availability) {
+        (State::Down | State::Disconnected, _) => ("bad", words::node_state(node)),
+        _ if held_reason(node).is_some() => ("warn", "silent"),
+        (State::Unknown, _) => ("busy", words::node_state(node)),
+        _ if Drain::of(node).is_some() => ("off", "draining"),
+        (_, Availability::Drain) => ("off", "drained"),
+        (_, Availability::Pause) => ("off", "paused"),
+        (_, Availability::Active) => ("ok", "ready"),
     }
-    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
-    node.manager_status.as_ref().map(|manager| Row {
-        leader: manager.leader,
-        reachability: words::reachability(node),
-        address: &manager.addr,
-        version: engine.map_or("", |engine| &engine.engine_version),
-    })
 }
 
 /// Returns the expiry time of the first certificate in a PEM text, or 0 if there is none.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::{machines::PairedNodes, restarts::Restarts};
+use super::{machines::PairedNodes, restarts::Restarts, verdicts::Verdicts};
 
 /// The kind of a row. The pages use these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
@@ -15,8 +15,12 @@ pub enum Kind {
     /// The raft group; one row.
     Raft,
     Cluster,
-    /// The leader's view of a node that is a manager.
+    /// A member of the raft group.
     Manager,
+    /// How many managers work; one row.
+    Quorum,
+    /// The heading of the overview; one row.
+    Headline,
     Node,
     Service,
     Network,
@@ -32,6 +36,8 @@ pub enum Kind {
     Finding,
     /// The health of all services, in one row.
     Health,
+    /// The verdicts on all stacks, in one row.
+    StackHealth,
     /// The scheduled backups of each manager, in one row.
     Backup,
     /// Whether the swarm has a repository, and the volumes that get no backups; one row.
@@ -82,6 +88,7 @@ pub struct Tables {
     changed: BTreeSet<Key>,
     pub restarts: Restarts,
     pub paired: PairedNodes,
+    pub verdicts: Verdicts,
     /// Whether the rows of objects are there, and up to date.
     pub is_current: bool,
 }
@@ -102,6 +109,14 @@ impl Tables {
                 self.rows.insert(key.clone(), Row { version, phase, json });
                 self.changed.insert(key);
             }
+        }
+    }
+
+    /// Sets a row that has no version, or removes it if there is none.
+    pub fn set_known(&mut self, kind: Kind, id: &str, row: Option<impl Serialize>) {
+        match row {
+            Some(row) => self.set(kind, id, 0, Phase::default(), &row),
+            None => self.remove(kind, id),
         }
     }
 

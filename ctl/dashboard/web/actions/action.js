@@ -1,10 +1,9 @@
-// What all actions share. An action is a command of `skep`; what the managers would refuse is not offered.
+// What all actions share. An action is a command of `skep`. One that the session may not use is not offered, and one
+// that the managers would refuse now has an obstacle.
 
 /** @import {Named} from '../types.js' */
 
-import { connection } from '../live.js';
 import { access, may } from '../session.js';
-import { swarm } from '../swarm.js';
 
 /**
  * A value that a person enters. `type` is that of an input, or `select`, `lines`, `document` for lines that can be
@@ -17,27 +16,24 @@ import { swarm } from '../swarm.js';
  *
  * `destroys` says what is lost, and `note` what happens otherwise. `prepare` reads what the window needs and returns the
  * action that it shows; it may throw. `files` are sent with the command. `changes` is shown above the dry run. After a
- * success, `done` is called, and `next` is the page. `warns` is asked at each drawing, and stands beside the buttons.
+ * success, `next` is the page. `warns` is asked at each drawing, and stands beside the buttons.
+ * `obstacle` says why it cannot be used now. `submit` names the button that runs it, if `name` does not fit.
  * `omits` matches the lines of the command's messages that the window says in its own words.
  * @typedef {Record<string, Uint8Array>} Uploads
  * @typedef {{name: string, title: string, fields?: Field[], words: (values: Values, uploads?: Uploads) => string[],
  *   destroys?: string, note?: string, prepare?: () => Promise<Action>,
  *   files?: (values: Values, uploads: Uploads) => Record<string, string | Uint8Array>,
  *   changes?: (values: Values) => import('../dom.js').Child, isWide?: boolean, showsOutput?: boolean,
- *   warns?: (values: Values) => string, omits?: RegExp,
- *   done?: (values: Values) => void, next?: (values: Values) => string}} Action
+ *   warns?: (values: Values) => string, omits?: RegExp, obstacle?: string, submit?: string,
+ *   next?: (values: Values) => string}} Action
  */
 
 /**
- * Whether the swarm takes changes from this page that need this permission.
+ * Whether this session may make changes that need this permission.
  * @param {string} permission
  * @param {string} [stack]
  */
-export const takesChanges = (permission, stack) =>
-  may(permission, stack) &&
-  !access.readOnly &&
-  connection.state === 'live' &&
-  Boolean(swarm.tables.raft.get('status')?.leader);
+export const mayChange = (permission, stack) => may(permission, stack) && !access.readOnly;
 
 /** Only administrators change what is in no stack. @param {Named} object */
 export const mayDeploy = (object) => may(object.stack ? 'deploy' : 'administer', object.stack);
@@ -99,11 +95,11 @@ export function pairChanges(kind, before, after) {
 const deployedStacks = () =>
   access.permissions.filter(([permission]) => permission === 'deploy').map(([, stack]) => stack);
 
-export const deploysSomewhere = () => deployedStacks().some((stack) => takesChanges('deploy', stack));
+export const deploysSomewhere = () => deployedStacks().some((stack) => mayChange('deploy', stack));
 
 /** Whether a volume is named after a stack that this session may deploy now. @param {string} volume */
 export const deploysVolume = (volume) =>
-  deployedStacks().some((stack) => (!stack || volume.startsWith(`${stack}_`)) && takesChanges('deploy', stack));
+  deployedStacks().some((stack) => (!stack || volume.startsWith(`${stack}_`)) && mayChange('deploy', stack));
 
 /** The name of a stack in which this session may deploy. @returns {Field} */
 export function stackField() {

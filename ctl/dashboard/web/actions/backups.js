@@ -7,7 +7,7 @@ import { jsonLines, line, run } from '../command.js';
 import { may } from '../session.js';
 import { find, swarm } from '../swarm.js';
 import { time } from '../words.js';
-import { deploysVolume, takesChanges } from './action.js';
+import { deploysVolume, mayChange } from './action.js';
 import { serviceActions } from './services.js';
 
 /**
@@ -42,7 +42,7 @@ export function backupActions({ ID: id, Kind: kind, Volume: volume, Created: cre
 
 /** A row of `skep volume ls --kept`. @param {Record<string, string>} kept @returns {Action[]} */
 export function keptDataActions({ ID: id, Name: volume, Node: node }) {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   const title = `Bring back the kept data of ${volume} on ${node}`;
   return [{ name: 'Restore', title, destroys: REPLACES, words: () => restore(volume, id, '--kept') }];
 }

@@ -28,9 +28,6 @@ const CHANGED_WARNING = /^Warning: the services of \S+ have changed since deploy
 /** The lines of a dry run that only take a host name from a service. */
 const NAME_CHANGE = /^~ service |^ +[-~] (Labels\.skep\.https: |TaskTemplate\.Networks: .*"skep-proxy[_"])/;
 
-/** The variables of the last edit of each stack, so that a correction needs no second typing. They end with the page. */
-const typed = /** @type {Map<string, Values>} */ (new Map());
-
 /** A line of a `.env` file that gives exactly this value. @param {string} name @param {string} value */
 export const envLine = (name, value) => `${name}="${value.replace(/["\\]/g, '\\$&').replaceAll('$', '$$$$')}"`;
 
@@ -76,8 +73,8 @@ export function missingNames(kept, services) {
   ].join('\n');
 }
 
-/** @param {Kept} kept @param {string} addition to the last Compose file @param {Values} known @returns {Field[]} */
-function fieldsOf(kept, addition, known) {
+/** @param {Kept} kept @param {string} addition to the last Compose file @returns {Field[]} */
+function fieldsOf(kept, addition) {
   const last = kept.Files.findLast((file) => file.IsCompose);
   const more = { value: '', optional: true, group: 'More variables and files' };
   return [
@@ -94,7 +91,7 @@ function fieldsOf(kept, addition, known) {
       label: name,
       hint: kept.HasValues ? 'variable; empty keeps its value' : 'variable',
       type: 'text',
-      value: known[`variable ${name}`] ?? '',
+      value: '',
       optional: true,
       isNarrow: true,
     })),
@@ -103,12 +100,12 @@ function fieldsOf(kept, addition, known) {
       label: path,
       hint: kept.HasValues ? 'hidden; empty keeps its content' : 'was not kept; paste or upload it',
       type: 'document',
-      value: known[`file ${path}`] ?? '',
+      value: '',
       rows: 4,
       optional: true,
     })),
     PRUNE_FIELD,
-    { ...more, name: 'env', label: 'Variables', hint: 'as in .env', type: 'document', value: known.env ?? '' },
+    { ...more, name: 'env', label: 'Variables', hint: 'as in .env', type: 'document' },
     { ...more, name: 'others', label: 'New or changed files', hint: 'configs, secrets, env_file', type: 'files' },
     ...LOGIN_FIELDS,
   ];
@@ -190,7 +187,7 @@ async function editAction(stack, kept) {
       .join(' '),
     warns,
     omits: CHANGED_WARNING,
-    fields: fieldsOf(kept, addition, typed.get(stack) ?? {}),
+    fields: fieldsOf(kept, addition),
     words: (values, uploads) => [
       'stack',
       'redeploy',
@@ -208,7 +205,6 @@ async function editAction(stack, kept) {
       ...loginFile(values),
     }),
     changes: (values) => kept.Files.map((file) => textDifference(file.Path, file.Content, values[`file ${file.Path}`])),
-    done: (values) => void typed.set(stack, { ...values, password: '' }),
   };
 }
 

@@ -2,13 +2,13 @@
 
 /** @import {Action} from './action.js' */
 
-import { flag, option, takesChanges } from './action.js';
+import { flag, option, mayChange } from './action.js';
 
 const TYPES = ['', 'slack', 'discord', 'ntfy', 'email', 'json', 'heartbeat'];
 
 /** The URL is a secret, so it is sent as a file and is no part of the command. @returns {Action[]} */
 export function newReceiverActions() {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   const texts = TYPES.map((type) => type || 'by the URL');
   return [
     {
@@ -53,7 +53,7 @@ export function newReceiverActions() {
 
 /** @param {string} name @returns {Action[]} */
 export function receiverActions(name) {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   return [
     { name: 'Test', title: `Send a test message to ${name}`, showsOutput: true, words: () => ['notify', 'test', name] },
     {

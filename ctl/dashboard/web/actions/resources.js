@@ -7,7 +7,8 @@ import { run } from '../command.js';
 import { decodeText } from '../files.js';
 import { may } from '../session.js';
 import { swarm } from '../swarm.js';
-import { called, deploysSomewhere, mayDeploy, option, stackField, takesChanges } from './action.js';
+import { plural } from '../words.js';
+import { called, deploysSomewhere, mayDeploy, option, stackField, mayChange } from './action.js';
 
 /** @type {Field} */
 const CONTENT = { name: 'content', label: 'Content', type: 'document', value: '' };
@@ -51,28 +52,34 @@ async function withContent(action, id) {
  * @returns {Action[]}
  */
 export function payloadActions(kind, object) {
-  if (!takesChanges('deploy', object.stack) || !mayDeploy(object)) return [];
+  if (!mayChange('deploy', object.stack) || !mayDeploy(object)) return [];
   const name = called(swarm.tables[kind].values(), object);
-  if (usersOf(kind, object.id).length) {
-    /** @type {Action} */
-    const edit = {
-      name: 'Edit',
-      title: `Edit ${kind} ${object.name}`,
-      note: `This creates a new ${kind} and updates the services. The old one stays, for a rollback.`,
-      fields: [CONTENT],
-      words: () => [kind, 'replace', '--detach', name, '-'],
-      files: ({ content }) => ({ '-': content }),
-    };
-    return [kind === 'config' ? { ...edit, prepare: () => withContent(edit, object.id) } : edit];
-  }
-  return [
-    {
-      name: 'Remove',
-      title: `Remove ${kind} ${object.name}`,
-      destroys: 'Its content is lost.',
-      words: () => [kind, 'rm', name],
-    },
-  ];
+  /** @type {Action} */
+  const remove = {
+    name: 'Remove',
+    title: `Remove ${kind} ${object.name}`,
+    destroys: 'Its content is lost.',
+    obstacle: inUse(usersOf(kind, object.id)),
+    words: () => [kind, 'rm', name],
+  };
+  if (!remove.obstacle) return [remove];
+
+  /** @type {Action} */
+  const edit = {
+    name: 'Edit',
+    title: `Edit ${kind} ${object.name}`,
+    note: `This creates a new ${kind} and updates the services. The old one stays, for a rollback.`,
+    fields: [CONTENT],
+    words: () => [kind, 'replace', '--detach', name, '-'],
+    files: ({ content }) => ({ '-': content }),
+  };
+  return [kind === 'config' ? { ...edit, prepare: () => withContent(edit, object.id) } : edit, remove];
+}
+
+/** Why an object that these services use cannot be removed; empty without any. @param {Named[]} services */
+function inUse(services) {
+  const others = services.length > 1 ? ` and ${plural(services.length - 1, 'other service')}` : '';
+  return services.length ? `It is in use by ${services[0].name}${others}. First take it out of their settings.` : '';
 }
 
 /**
@@ -86,22 +93,17 @@ export const usersOf = (kind, id) =>
 /** @param {Network} network @returns {Action[]} */
 export function networkActions(network) {
   const use = swarm.tables.usage.get(network.id);
-  if (
-    !takesChanges('deploy', network.stack) ||
-    !mayDeploy(network) ||
-    network.ingress ||
-    'com.docker.swarm.predefined' in network.labels ||
-    usersOf('network', network.id).length ||
-    use?.services ||
-    use?.tasks
-  )
-    return [];
+  const isBuiltIn = network.ingress || 'com.docker.swarm.predefined' in network.labels;
+  if (!mayChange('deploy', network.stack) || !mayDeploy(network) || isBuiltIn) return [];
+  const isAttached = use?.services || use?.tasks;
   const name = called(swarm.tables.network.values(), network);
   return [
     {
       name: 'Remove',
       title: `Remove network ${network.name}`,
       destroys: 'The network is removed from all nodes.',
+      obstacle:
+        inUse(usersOf('network', network.id)) || (isAttached ? 'Tasks or containers are still attached to it.' : ''),
       words: () => ['network', 'rm', name],
     },
   ];
@@ -109,7 +111,7 @@ export function networkActions(network) {
 
 /** @param {Certificate} certificate @returns {Action[]} */
 export function certificateActions({ id, service, source }) {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   if (!service)
     return [
       {
@@ -132,12 +134,13 @@ export function certificateActions({ id, service, source }) {
 
 /** A row of `skep image ls`. @param {Record<string, string>} image @returns {Action[]} */
 export function imageActions({ Name: name, ID: id, Digest: digest, Stack: stack, UsedBy: usedBy }) {
-  if (usedBy || !takesChanges(stack ? 'deploy' : 'administer', stack)) return [];
+  if (!mayChange(stack ? 'deploy' : 'administer', stack)) return [];
   return [
     {
       name: 'Remove',
       title: `Remove image ${id} of ${name}`,
       destroys: 'The managers delete their copies.',
+      obstacle: usedBy && `It is in use by ${usedBy}.`,
       words: () => ['image', 'rm', `${name}@${digest}`],
     },
   ];

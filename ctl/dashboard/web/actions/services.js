@@ -7,14 +7,14 @@ import { canaryStep, isScheduled } from '../health.js';
 import { hasFailedDeployment } from '../stacks.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { RUNNING } from '../words.js';
-import { called, editable, mayDeploy, offered, option, pairChanges, takesChanges } from './action.js';
+import { called, editable, mayDeploy, offered, option, pairChanges, mayChange } from './action.js';
 
 /** @param {Service} service */
 export const serviceCalled = (service) => called(swarm.tables.service.values(), service);
 
 /** @param {Service} service @returns {Action[]} */
 export function serviceActions(service) {
-  if (!takesChanges('operate', service.stack)) return [];
+  if (!mayChange('operate', service.stack)) return [];
   const name = serviceCalled(service);
   /** @type {Action[]} */
   const actions = canaryStep(service) ? canaryActions('service', name, service.name) : [];
@@ -145,7 +145,7 @@ export const canaryActions = (kind, name, shown) => [
 
 /** @param {Service} service @param {number} number @returns {Action[]} */
 export function revisionActions(service, number) {
-  if (!takesChanges('operate', service.stack)) return [];
+  if (!mayChange('operate', service.stack)) return [];
   return [
     {
       name: 'Roll back to it',
@@ -158,7 +158,7 @@ export function revisionActions(service, number) {
 
 /** @returns {Action[]} */
 export function generalActions() {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   return [
     {
       name: 'Create service',
@@ -195,7 +195,7 @@ export function generalActions() {
  * @returns {{variables?: Action, limits?: Action}}
  */
 export function settingActions(service, task) {
-  if (!takesChanges('deploy', service.stack) || !mayDeploy(service)) return {};
+  if (!mayChange('deploy', service.stack) || !mayDeploy(service)) return {};
   const update = (/** @type {string[]} */ options) => [
     'service',
     'update',

@@ -7,7 +7,7 @@
 import { serviceHealth } from '../health.js';
 import { PROXY } from '../stacks.js';
 import { find, swarm } from '../swarm.js';
-import { mayDeploy, takesChanges } from './action.js';
+import { mayDeploy, mayChange } from './action.js';
 import { serviceCalled } from './services.js';
 
 const LABEL = 'skep.https';
@@ -42,7 +42,7 @@ const addressOf = (entry) =>
  * @param {Service} service
  */
 const isEditable = (service) =>
-  takesChanges('deploy', service.stack) &&
+  mayChange('deploy', service.stack) &&
   mayDeploy(service) &&
   !service.mode.endsWith('job') &&
   service.stack !== PROXY &&

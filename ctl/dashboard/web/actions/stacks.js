@@ -1,33 +1,41 @@
 // The actions of stacks.
 
+/** @import {Service} from '../types.js' */
 /** @import {Action} from './action.js' */
 
 import { canaryStep } from '../health.js';
 import { may } from '../session.js';
+import { nameInFile } from '../stacks.js';
 import { swarm } from '../swarm.js';
-import { offered, takesChanges } from './action.js';
+import { offered, mayChange } from './action.js';
 import { openEditor } from './editor.js';
 import { openRollback } from './rollback.js';
 import { canaryActions } from './services.js';
 
-/** @param {string} name @returns {Action[]} */
-export function stackActions(name) {
-  if (!takesChanges('operate', name) || !/^[A-Za-z0-9][A-Za-z0-9_.-]*$/.test(name)) return [];
-  const hasCanaries = [...swarm.tables.service.values()].some(
-    (service) => service.stack === name && canaryStep(service),
-  );
-  const hasEarlier = [...swarm.tables.deployment.values()].some(({ stack, number }) => stack === name && number > 1);
-  const replicated = [...swarm.tables.service.values()].filter(
-    ({ stack, mode }) => stack === name && mode === 'replicated',
-  );
-  const turn = (/** @type {string} */ verb) => () => [verb, '--detach', `--project-name=${name}`];
-  const stop = {
+/** `skep stop` refuses a global service, so the others are then named. @param {string} name @param {Service[]} services @returns {Action} */
+function stopAction(name, services) {
+  const staying = services.filter(({ mode, scheduled }) => mode === 'global' || scheduled).map(nameInFile);
+  const hasGlobal = services.some(({ mode }) => mode === 'global');
+  const named = hasGlobal ? services.filter(({ mode }) => mode === 'replicated').map(nameInFile) : [];
+  return {
     name: 'Stop',
     title: `Stop ${name}`,
-    destroys: 'Its services are down until you start them. Their data stays.',
-    words: turn('stop'),
+    note: staying.length
+      ? `Global services and schedules cannot be stopped, so these keep running: ${staying.join(', ')}.`
+      : '',
+    destroys: `Its ${staying.length ? 'other ' : ''}services are down until you start them. Their data stays.`,
+    words: () => ['stop', '--detach', `--project-name=${name}`, ...named],
   };
-  const start = { name: 'Start', title: `Start ${name}`, words: turn('start') };
+}
+
+/** @param {string} name @returns {Action[]} */
+export function stackActions(name) {
+  if (!mayChange('operate', name) || !/^[A-Za-z0-9][A-Za-z0-9_.-]*$/.test(name)) return [];
+  const services = [...swarm.tables.service.values()].filter(({ stack }) => stack === name);
+  const hasCanaries = services.some(canaryStep);
+  const hasEarlier = [...swarm.tables.deployment.values()].some(({ stack, number }) => stack === name && number > 1);
+  const replicated = services.filter(({ mode }) => mode === 'replicated');
+  const start = { name: 'Start', title: `Start ${name}`, words: () => ['start', '--detach', `--project-name=${name}`] };
   return offered(
     [
       ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
@@ -43,7 +51,7 @@ export function stackActions(name) {
           ]
         : []),
       ...(replicated.some(({ replicas }) => replicas === 0) ? [start] : []),
-      ...(replicated.some(({ replicas }) => replicas) ? [stop] : []),
+      ...(replicated.some(({ replicas }) => replicas) ? [stopAction(name, services)] : []),
       {
         name: 'Remove',
         title: `Remove stack ${name}`,

@@ -3,12 +3,12 @@
 /** @import {Action} from './action.js' */
 
 import { path } from '../route.js';
-import { option, takesChanges } from './action.js';
+import { option, mayChange } from './action.js';
 
 const ROLES = ['discovery', 'viewer', 'log-reader', 'debugger', 'operator', 'deployer', 'admin'];
 
 /** @param {Action[]} actions */
-const forAdministrators = (actions) => (takesChanges('administer') ? actions : []);
+const forAdministrators = (actions) => (mayChange('administer') ? actions : []);
 
 export const newUserActions = () =>
   forAdministrators([

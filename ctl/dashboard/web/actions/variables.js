@@ -2,7 +2,7 @@
 
 /** @import {Action, Field} from './action.js' */
 
-import { takesChanges } from './action.js';
+import { mayChange } from './action.js';
 
 const NOTE = 'Services get it with the next deployment, also from Edit. The value is not shown again.';
 
@@ -13,7 +13,7 @@ const VALUE = { name: 'value', label: 'Value', type: 'password', value: '' };
 
 /** The value may be a secret, so it is sent as a file and is no part of the command. @param {string} stack @returns {Action[]} */
 export function newVariableActions(stack) {
-  if (!takesChanges('deploy', stack)) return [];
+  if (!mayChange('deploy', stack)) return [];
   return [
     {
       name: 'Add variable',
@@ -29,7 +29,7 @@ export function newVariableActions(stack) {
 
 /** @param {string} stack @param {string} name @returns {Action[]} */
 export function variableActions(stack, name) {
-  if (!takesChanges('deploy', stack)) return [];
+  if (!mayChange('deploy', stack)) return [];
   return [
     {
       name: 'Change',

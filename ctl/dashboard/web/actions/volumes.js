@@ -6,7 +6,7 @@
 import { takesTasks } from '../health.js';
 import { swarm } from '../swarm.js';
 import { byName } from '../table.js';
-import { called, flag, takesChanges } from './action.js';
+import { called, flag, mayChange } from './action.js';
 
 /** @param {string} name @param {string} node */
 const hasOtherCopy = (name, node) =>
@@ -19,7 +19,7 @@ const hasOtherCopy = (name, node) =>
 
 /** @param {Volume} volume @returns {Action[]} */
 export function volumeActions({ name, node, node_id: id, services, is_busy: isBusy, is_pinned: isPinned }) {
-  if (!takesChanges('administer')) return [];
+  if (!mayChange('administer')) return [];
   if (isBusy)
     return [
       {

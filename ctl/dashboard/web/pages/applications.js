@@ -39,7 +39,8 @@ const applications = computed((tables) => {
       isStack: false,
     });
   }
-  const rank = (/** @type {Application} */ { level, isStack }) => (level === 'bad' ? 0 : 2) + (isStack ? 0 : 1);
+  const rank = (/** @type {Application} */ { level, isStack }) =>
+    (({ bad: 0, warn: 2 })[level] ?? 4) + (isStack ? 0 : 1);
   return all.sort((a, b) => rank(a) - rank(b) || byName(a, b));
 });
 

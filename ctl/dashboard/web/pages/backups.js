@@ -54,7 +54,7 @@ export function backupState(volume) {
   );
   if (isOverdue) return status('bad', 'backup overdue');
   const job = saversOf(volume).find((service) => !('skep.volume-backup' in service.labels));
-  if (job && ['bad', 'busy'].includes(serviceHealth(job).level))
+  if (job && (serviceHealth(job).level === 'bad' || serviceHealth(job).running))
     return status(serviceHealth(job).level, serviceHealth(job).text);
   if (restored > (last ?? 0)) return status('ok', ['restored ', when(restored)]);
   return last ? status('ok', 'backed up') : '';
@@ -100,6 +100,6 @@ export function backupsPage() {
         managers.some(({ every }) => every === 0) &&
           nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
       ),
-    (may('administer') || (maySomewhere('deploy') && hasRepository())) && storedBackups(),
+    maySomewhere('deploy') && hasRepository() && storedBackups(),
   ];
 }

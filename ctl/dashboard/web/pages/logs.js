@@ -196,6 +196,11 @@ export function logsPage() {
         ['10000', 'Last 10,000'],
       ]),
     ),
+    log.lines.length > 0 &&
+      !found.length &&
+      nothing(
+        `None of the last ${plural(log.lines.length, 'line')} matches the search. Change it, or load more lines.`,
+      ),
     !log.subject ? nothing('Choose a service, or open the logs of a task from its page.') : lineViews(shown),
     streamEnd(),
   ];

@@ -1,69 +1,64 @@
 // The raft group, as the manager of this dashboard sees it.
 
-/** @import {Member} from '../types.js' */
+/** @import {Manager} from '../types.js' */
 
-import { nodeActions } from '../actions/nodes.js';
-import { rowActions } from '../dialog.js';
+import { addMachineActions, nodeActions } from '../actions/nodes.js';
+import { actionButton, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
-import { leader, quorum } from '../health.js';
+import { leader } from '../health.js';
 import { facts, heading, linkTo, nothing, section, status } from '../parts.js';
 import { plot } from '../plot.js';
 import { rangeChoice } from '../range.js';
 import { swarm } from '../swarm.js';
 import { byName, table } from '../table.js';
 import { bytes, number, plural, time } from '../words.js';
+import { joiningSection } from './joining.js';
 
-/** @param {Member} member @param {string} leading */
-const state = (member, leading) => {
-  if (member.node === leading) return status('ok', 'leader');
-  if (member.learner) return status('busy', 'catching up, does not vote yet');
-  return member.reachable ? status('ok', 'follower') : status('bad', member.error || 'not reachable');
-};
+/** @param {Manager} manager */
+function actions({ id }) {
+  const node = swarm.tables.node.get(id);
+  return node && rowActions(nodeActions(node).filter((action) => ['Make leader', 'Demote'].includes(action.name)));
+}
+
+/** @type {import('../table.js').Column<Manager>[]} */
+const COLUMNS = [
+  {
+    name: 'Name',
+    width: '18%',
+    cell: ({ id }) => [
+      linkTo('node', id),
+      id === swarm.tables.daemon.get('status')?.node && h('small', null, ' this one'),
+    ],
+  },
+  { name: 'State', width: '18%', cell: ({ level, text }) => status(level, text) },
+  {
+    name: 'Behind by',
+    width: '12%',
+    isNumber: true,
+    cell: ({ lag }) => (lag === null ? 'known to the leader' : plural(lag, 'entry', 'entries')),
+  },
+  { name: 'Address', isMinor: true, width: '20%', cell: ({ address }) => address },
+  { name: 'Actions', width: '32%', cell: actions },
+];
 
 export function managersPage() {
   const raft = swarm.tables.raft.get('status');
   if (!raft) return [heading('Managers', null), nothing('The raft status is not available.')];
-  const { managers, margin, needed } = quorum();
+  const quorum = swarm.tables.quorum.get('all');
   const cluster = [...swarm.tables.cluster.values()][0];
-  const own = swarm.tables.daemon.get('status')?.node ?? '';
-  const rows = raft.members.map((member) => ({ ...member, id: member.raft })).sort(byName);
-  /** @type {import('../table.js').Column<Member & {id: string}>[]} */
-  const columns = [
-    {
-      name: 'Name',
-      width: '18%',
-      cell: (member) => [linkTo('node', member.node), member.node === own && h('small', null, ' this one')],
-    },
-    { name: 'State', width: '18%', cell: (member) => state(member, raft.leader) },
-    {
-      name: 'Behind by',
-      width: '12%',
-      isNumber: true,
-      cell: (member) => (raft.leads ? plural(member.lag, 'entry', 'entries') : 'known to the leader'),
-    },
-    { name: 'Address', isMinor: true, width: '20%', cell: (member) => member.address },
-    {
-      name: 'Actions',
-      width: '32%',
-      cell: (member) => {
-        const node = swarm.tables.node.get(member.node);
-        return (
-          node && rowActions(nodeActions(node).filter((action) => ['Make leader', 'Demote'].includes(action.name)))
-        );
-      },
-    },
-  ];
   return [
     heading(
       'Managers',
-      raft.leader
-        ? status(margin > 0 ? 'ok' : 'warn', margin > 0 ? `can lose ${margin}` : 'can lose none')
-        : status('bad', 'no leader'),
+      quorum
+        ? status(quorum.level, `${quorum.working} of ${quorum.voters}, ${quorum.text}`)
+        : status('off', 'not checked yet'),
+      addMachineActions().map((action) => actionButton(action)),
     ),
-    table('Managers', columns, rows),
+    joiningSection(),
+    table('Managers', COLUMNS, [...swarm.tables.manager.values()].sort(byName)),
     facts([
       ['Leader', leader()?.name ?? 'none'],
-      ['Quorum', `${needed} of ${managers.length}`],
+      ['Quorum', quorum && `${quorum.needed} of ${quorum.voters}`],
       ['Term', number(raft.term)],
       ['Committed', `entry ${number(raft.committed)}`],
       ['To apply', plural(raft.committed - raft.applied, 'entry', 'entries')],

@@ -5,11 +5,14 @@ import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { nodeHealth, reservedOn } from '../health.js';
 import { facts, heading, labelList, nothing, section, status, usage, when } from '../parts.js';
+import { problemList } from '../problem-list.js';
+import { problemsOfNode } from '../problems.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
 import { find, swarm, tasksOnNode } from '../swarm.js';
 import { count, table } from '../table.js';
 import { RUNNING, bytes, cpus, time } from '../words.js';
+import { joiningSection } from './joining.js';
 import { roleOf } from './nodes.js';
 import { inOrder, taskColumns } from './tasks.js';
 import { usagePlots } from './usage.js';
@@ -25,8 +28,11 @@ export function nodePage(given) {
   return [
     heading(node.name || id, status(level, text), ...nodeActions(node).map((action) => actionButton(action))),
     node.message && h('p.lead', null, node.message),
+    problemList(problemsOfNode(id)),
+    joiningSection(id),
     facts([
       ['Role', roleOf(node)],
+      ['Machine', node.is_simulated ? 'simulated by skepd dev' : ''],
       ['Availability', node.availability],
       ['CPU reserved', usage(used.cpu, node.cpu, cpus)],
       ['Memory reserved', usage(used.memory, node.memory, bytes)],

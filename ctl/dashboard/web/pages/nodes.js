@@ -3,6 +3,8 @@
 /** @import {SwarmNode} from '../types.js' */
 /** @import {Column} from '../table.js' */
 
+import { addMachineActions } from '../actions/nodes.js';
+import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { nodeHealth, reservedOn } from '../health.js';
 import { choice, filterField, heading, labelText, matcher, status } from '../parts.js';
@@ -11,6 +13,7 @@ import { may } from '../session.js';
 import { computed, swarm } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { bytes, cpus } from '../words.js';
+import { joiningSection } from './joining.js';
 import { usageColumns } from './usage.js';
 
 const LEVELS = ['bad', 'warn', 'busy', 'ok', 'off'];
@@ -18,8 +21,9 @@ const LEVELS = ['bad', 'warn', 'busy', 'ok', 'off'];
 /** Its role, and what it is to become. @param {SwarmNode} node */
 export function roleOf(node) {
   if (node.manager?.leader) return 'leader';
-  if (Boolean(node.manager) === (node.role === 'manager')) return node.role;
-  return node.manager ? 'manager, being demoted' : 'worker, being promoted';
+  const isKnown = swarm.tables.manager.size > 0;
+  if (!isKnown || Boolean(node.manager?.votes) === (node.role === 'manager')) return node.role;
+  return node.role === 'manager' ? 'becoming a manager' : 'manager, being demoted';
 }
 
 const reserved = computed((tables) => new Map([...tables.node.keys()].map((id) => [id, reservedOn(id)])));
@@ -80,7 +84,12 @@ const found = computed((tables) => {
 });
 
 export const nodesPage = () => [
-  heading('Nodes', count(found().length, swarm.tables.node.size, 'nodes')),
+  heading(
+    'Nodes',
+    count(found().length, swarm.tables.node.size, 'nodes'),
+    addMachineActions().map((action) => actionButton(action)),
+  ),
+  joiningSection(),
   h(
     'div.filters',
     null,

@@ -4,8 +4,9 @@ import { deployActions } from '../actions/deploy.js';
 import { generalActions } from '../actions/services.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
-import { failuresByService, leader, outage } from '../health.js';
-import { heading, nothing, section, when } from '../parts.js';
+import { failuresByService, leader } from '../health.js';
+import { connection } from '../live.js';
+import { heading, nothing, section, status, when } from '../parts.js';
 import { plot } from '../plot.js';
 import { problemList } from '../problem-list.js';
 import { problems } from '../problems.js';
@@ -14,7 +15,7 @@ import { chosen, path } from '../route.js';
 import { swarm } from '../swarm.js';
 import { plural } from '../words.js';
 import { applicationsSection } from './applications.js';
-import { loadTiles, numbers, tiles } from './tiles.js';
+import { loadTiles, tiles } from './tiles.js';
 
 /** Advice that is shown; problems are all shown. */
 const HINTS_MAX = 6;
@@ -44,30 +45,31 @@ function failures() {
   );
 }
 
+/** The server's summary, unless the page has lost it. */
+function headline() {
+  const known = connection.state === 'live' ? swarm.tables.headline.get('all') : undefined;
+  return (
+    known ?? { level: 'off', text: connection.state === 'live' ? 'Not checked yet' : 'Last known state', more: [] }
+  );
+}
+
 export function overviewPage() {
   const all = problems();
-  const now = all.filter((problem) => problem.level !== 'hint');
-  const hints = all.filter((problem) => problem.level === 'hint');
-  const bad = now.filter((problem) => problem.level === 'bad').length;
+  const [now, unchecked, hints] = [['bad', 'warn'], ['off'], ['hint']].map((levels) =>
+    all.filter((problem) => levels.includes(problem.level)),
+  );
   const name = leader()?.name;
-  // Just after a sign-in, nothing is known about the managers yet.
-  const lacksLeader = swarm.tables.raft.get('status')?.leader === '';
   const isUsed = swarm.tables.service.size > 0;
-  const { services } = numbers();
-  const quiet = services.busy ? 'No problems' : 'Everything runs';
-  // The findings come some seconds after the state of the services.
-  const running = services.bad ? `${plural(services.bad, 'service')} in trouble` : quiet;
-  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : running) : 'No services yet';
-  const calm = swarm.tables.finding.has('all') ? checked : 'Not checked yet';
-  const title = bad ? `${plural(bad, 'problem')} now` : outage() ? 'Last known state' : calm;
+  const { level, text, more } = headline();
   return [
     heading(
-      title,
-      h('span.count', null, name ? `led by ${name}` : lacksLeader && 'no leader'),
+      status(level, text),
+      h('span.count', null, [...more, name && `led by ${name}`].filter(Boolean).join(' · ')),
       [...deployActions(), ...generalActions().slice(0, isUsed ? 0 : 1)].map((action) => actionButton(action)),
     ),
     applicationsSection(),
     now.length > 0 && section('Needs attention', null, problemList(now)),
+    unchecked.length > 0 && section('Could not be checked', null, problemList(unchecked, 'Unchecked')),
     section('Swarm', null, loadTiles(), tiles()),
     h(
       'div.columns',

@@ -39,7 +39,7 @@ function payloadsPage(kind) {
       sort: (object) => -object.created,
     },
     { name: 'Labels', isMinor: true, width: '24%', cell: (object) => labelList(object.labels) },
-    { name: 'Actions', width: '100px', cell: (object) => rowActions(payloadActions(kind, object)) },
+    { name: 'Actions', width: '150px', cell: (object) => rowActions(payloadActions(kind, object)) },
   ];
   const matches = matcher(chosen('q'));
   const all = ownPayloads(kind).sort(byName);

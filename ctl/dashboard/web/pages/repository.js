@@ -4,13 +4,15 @@
 /** @import {Backup} from '../actions/backups.js' */
 /** @import {Column} from '../table.js' */
 
-import { takesChanges } from '../actions/action.js';
-import { backUp, backupActions } from '../actions/backups.js';
+import { mayChange } from '../actions/action.js';
+import { backUp, backupActions, hasRepository } from '../actions/backups.js';
 import { ask, jsonLines } from '../command.js';
 import { actionButton, rowActions } from '../dialog.js';
+import { h } from '../dom.js';
 import { now } from '../live.js';
 import { facts, filterField, matcher, nothing, section, status, when, whole } from '../parts.js';
 import { chosen } from '../route.js';
+import { swarm } from '../swarm.js';
 import { table } from '../table.js';
 import { bytes, time } from '../words.js';
 
@@ -52,7 +54,7 @@ function nameOf({ Kind: kind, Volume: volume, Service: service, Slot: slot }) {
 
 /** @param {Status} row @returns {Action[]} */
 function actionsOf({ Kind: kind, Volume: volume, Service: service, Schedule: schedule }) {
-  if (!schedule || !takesChanges('administer')) return [];
+  if (!schedule || !mayChange('administer')) return [];
   if (kind === 'volume') return [backUp(`Back up volume ${volume}`, volume)];
   if (kind === 'swarm') return [backUp('Back up the state of the swarm', '--swarm')];
   if (kind === 'drill')
@@ -161,10 +163,23 @@ export function storedBackups() {
 }
 
 export function repositorySections() {
+  if (!hasRepository()) {
+    const advice = [
+      'This swarm has none, so its volumes get no backups. Add one with ',
+      h('code', null, 'skep backup repository add'),
+      '.',
+    ];
+    return [
+      section(
+        'Repository',
+        null,
+        nothing(swarm.tables.protection.size ? advice : 'The managers have not reported yet.'),
+      ),
+    ];
+  }
   const { value, error } = inspect();
   /** @type {Repository | null} */
   const repository = value;
-  // Without a repository, the error says how to add one.
   if (error || !repository) return [section('Repository', null, nothing(error || 'The leader has not answered yet.'))];
   const statuses = repository.Statuses.map((row) => ({
     ...row,
@@ -174,7 +189,7 @@ export function repositorySections() {
   return [
     section(
       'Repository',
-      takesChanges('administer') && actionButton(backUp('Back up all volumes with the label, and the swarm')),
+      mayChange('administer') && actionButton(backUp('Back up all volumes with the label, and the swarm')),
       facts([
         ['Address', whole(repository.URL)],
         ['Host of its snapshots', whole(repository.Host)],

@@ -7,7 +7,7 @@ import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { failuresByService, isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
 import { facts, heading, imageName, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
-import { problemList } from '../problem-list.js';
+import { problemList, withoutLinksTo } from '../problem-list.js';
 import { problemsOf } from '../problems.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
@@ -76,12 +76,6 @@ function versions(service, health) {
   );
 }
 
-/** @param {string} href @param {import('../problems.js').Problem} problem */
-const withoutLinkTo = (href, problem) => ({
-  ...problem,
-  remedies: problem.remedies?.filter((one) => one.href !== href),
-});
-
 /** @param {string} given its ID or name */
 export function servicePage(given) {
   const service = find(swarm.tables.service, given);
@@ -110,7 +104,7 @@ export function servicePage(given) {
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     health.level === 'bad' && failure && h('p.lead', null, 'A task failed ', when(failure.at), `: ${failure.error}`),
-    problemList(problemsOf([service]).map((problem) => withoutLinkTo(path('services', id), problem))),
+    problemList(withoutLinksTo(path('services', id), problemsOf([service]))),
     versions(service, health),
     sitesSection([service]),
     (health.level === 'bad' ||

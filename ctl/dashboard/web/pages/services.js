@@ -14,7 +14,7 @@ import { swarm, tasksOfService } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { RUNNING } from '../words.js';
 
-const LEVELS = ['bad', 'busy', 'ok', 'off'];
+const LEVELS = ['bad', 'warn', 'busy', 'ok', 'off'];
 
 /** @param {Service} service */
 export const portText = (service) =>
@@ -75,7 +75,7 @@ export const SERVICE_COLUMNS = [
 /** @type {Record<string, (service: Service) => boolean>} */
 const SHOWN = {
   all: () => true,
-  bad: (service) => serviceHealth(service).level === 'bad',
+  bad: (service) => ['bad', 'warn'].includes(serviceHealth(service).level),
   busy: (service) => serviceHealth(service).level === 'busy',
   single: isSingle,
   unchecked: isUnchecked,

@@ -12,13 +12,13 @@ import { h } from '../dom.js';
 import { causeOf, recentFailures } from '../failures.js';
 import { now } from '../live.js';
 import { heading, nothing, section, status, whole } from '../parts.js';
-import { problemList } from '../problem-list.js';
-import { SYMPTOMS, problemsOf } from '../problems.js';
+import { problemList, withoutLinksTo } from '../problem-list.js';
+import { problemsOf } from '../problems.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
 import { isUnfinished, stackHealth, stacks } from '../stacks.js';
 import { table } from '../table.js';
-import { MINUTE, ago, capitalized, number, plural } from '../words.js';
+import { MINUTE, number, plural } from '../words.js';
 import { dataSection } from './data.js';
 import { lastLines, recentLogs } from './logs.js';
 import { SERVICE_COLUMNS } from './services.js';
@@ -97,62 +97,14 @@ function progress({ name, deployments }) {
   );
 }
 
-/** The last deployment, if it has not succeeded. @param {Stack} stack @returns {Problem[]} */
-function failedDeployment({ name, deployments }) {
-  const last = deployments.at(-1);
-  if (!last?.error || deployments.some(isUnfinished)) return [];
-  const remedies = stackActions(name).filter((action) => ['Edit', 'Roll back'].includes(action.name));
-  const hasFailed = last.state === 'failed';
-  return [
-    {
-      key: `deployment ${last.number}`,
-      level: hasFailed ? 'bad' : 'warn',
-      title: `Deployment ${last.number} ${hasFailed ? 'has failed' : 'was cancelled'}`,
-      cause: hasFailed ? capitalized(causeOf(last.error)) : '',
-      advice: `Some services may not have its settings. Deploy again${last.number > 1 ? ', or roll back' : ''}.`,
-      details: [capitalized(last.error)],
-      href: path('stacks', name),
-      remedies: remedies.map((action) => ({ name: action.name, action })),
-    },
-  ];
-}
-
-/** The managers report a service only after several failures. @param {Stack} stack @param {Problem[]} known @returns {Problem[]} */
-function firstFailures({ name: stack, services }, known) {
-  const reported = new Set(
-    known.flatMap(({ kind = '', objects = [] }) => (SYMPTOMS.includes(kind) ? objects.map(({ id }) => id) : [])),
-  );
-  return services.flatMap((service) => {
-    const { id, name } = service;
-    const failures = reported.has(id) ? [] : recentFailures(service);
-    if (!failures.length) return [];
-    return {
-      key: `failures ${id}`,
-      level: 'warn',
-      title: `${name}: ${plural(failures.length, 'task has', 'tasks have')} just failed`,
-      cause: capitalized(failures[0].message),
-      advice: `The last failure was ${ago(failures[0].at)}.`,
-      href: path('services', id),
-      remedies: may('logs', stack) ? [{ name: 'Logs', href: path('logs', '', { service: id }) }] : [],
-    };
-  });
-}
-
-/** @param {Stack} stack */
-function stackProblems(stack) {
-  const [deployment, found] = [failedDeployment(stack), problemsOf(stack.services, stack.name)];
-  // The rollback that a failed deployment offers is that of its services too.
-  const isOffered = (/** @type {string} */ name) => deployment[0]?.remedies?.some((remedy) => remedy.name === name);
-  const others = found.map((problem) => ({
-    ...problem,
-    remedies: problem.remedies?.filter(({ name }) => !isOffered(name)),
-  }));
-  const all = [...deployment, ...others, ...firstFailures(stack, found)];
-  const output = stack.services
+/** The first problem gets the last output of a task that has just failed. @param {Stack} stack @returns {Problem[]} */
+function stackProblems({ name, services }) {
+  const output = services
     .flatMap(recentFailures)
     .map(({ id }) => lastLines(id))
     .find(Boolean);
-  return all.map((problem, index) => (index === 0 ? { ...problem, output } : problem));
+  const found = withoutLinksTo(path('stacks', name), problemsOf(services, name));
+  return found.map((problem, index) => (index === 0 ? { ...problem, output } : problem));
 }
 
 /** @param {string} name */

@@ -1,18 +1,18 @@
 // The numbers of the overview: what the swarm has, and how much of it is in use.
 
 import { h } from '../dom.js';
-import { isCurrent, nodeHealth, quorum, serviceHealth } from '../health.js';
+import { isCurrent, nodeHealth, serviceHealth } from '../health.js';
 import { shares } from '../parts.js';
 import { path } from '../route.js';
 import { computed, swarm } from '../swarm.js';
 import { ASSIGNED, RUNNING, bytes, cpus, number } from '../words.js';
 
-export const numbers = computed((tables) => {
+const numbers = computed((tables) => {
   const nodes = { ok: 0, off: 0, busy: 0, warn: 0, bad: 0 };
   for (const node of tables.node.values()) {
     nodes[/** @type {keyof typeof nodes} */ (nodeHealth(node).level)] += 1;
   }
-  const services = { ok: 0, busy: 0, bad: 0, off: 0 };
+  const services = { ok: 0, busy: 0, warn: 0, bad: 0, off: 0 };
   for (const service of tables.service.values())
     services[/** @type {keyof typeof services} */ (serviceHealth(service).level)] += 1;
   const tasks = { running: 0, starting: 0, waiting: 0 };
@@ -95,10 +95,10 @@ export function loadTiles() {
 
 export function tiles() {
   const { nodes, services, tasks } = numbers();
-  const { managers, reachable, margin } = quorum();
+  const { voters = 0, working = 0, text = 'not checked yet' } = swarm.tables.quorum.get('all') ?? {};
+  const isKnown = swarm.tables.raft.get('status')?.has_leader;
   const parts = (/** @type {Record<string, number>} */ counts) =>
     Object.entries(counts).map(([level, count]) => ({ level, count }));
-  const tolerance = margin > 0 ? `can lose ${margin}` : margin < 0 ? 'no majority' : 'can lose none';
   const allNodes = swarm.tables.node.size;
   const wanted = tasks.running + tasks.starting + tasks.waiting;
   return h(
@@ -107,11 +107,11 @@ export function tiles() {
     tile(
       'Managers',
       path('managers'),
-      managers.length ? `${reachable} of ${managers.length}` : '–',
-      managers.length ? tolerance : 'not known yet',
+      voters ? `${working} of ${voters}` : '–',
+      text,
       shares([
-        { level: 'ok', count: reachable },
-        { level: 'bad', count: managers.length - reachable },
+        { level: 'ok', count: working },
+        { level: 'bad', count: voters - working },
       ]),
     ),
     tile(
@@ -120,7 +120,7 @@ export function tiles() {
       number(allNodes),
       counted([
         [nodes.ok, 'ready'],
-        [nodes.off, 'drained or paused'],
+        [nodes.off, isKnown ? 'drained or paused' : 'not known'],
         [nodes.busy, 'unknown'],
         [nodes.warn, 'silent'],
         [nodes.bad, 'down'],
@@ -134,8 +134,9 @@ export function tiles() {
       counted([
         [services.ok, 'running'],
         [services.busy, 'changing'],
+        [services.warn, 'with a warning'],
         [services.bad, 'in trouble'],
-        [services.off, 'off'],
+        [services.off, isKnown ? 'stopped or idle' : 'not known'],
       ]) || 'none yet',
       shares(parts(services)),
     ),
@@ -144,7 +145,7 @@ export function tiles() {
       path('tasks'),
       number(wanted),
       counted([
-        [tasks.running, 'running'],
+        [tasks.running, isKnown ? 'running' : 'last known as running'],
         [tasks.starting, 'starting'],
         [tasks.waiting, 'waiting'],
       ]) || 'none',

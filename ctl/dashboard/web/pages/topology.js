@@ -2,7 +2,7 @@
 // them; those who cannot see it go through the nodes with the arrow keys, and hear what each has.
 
 /** @import {Layout} from '../topology-layout.js' */
-/** @import {Task} from '../types.js' */
+/** @import {SwarmNode, Task} from '../types.js' */
 
 import { h } from '../dom.js';
 import { redraw } from '../frame.js';
@@ -14,13 +14,25 @@ import { byName, count } from '../table.js';
 import { SCALES_MAX, arrange, find } from '../topology-layout.js';
 import { draw } from '../topology-draw.js';
 import { RUNNING, plural } from '../words.js';
-import { nodeText } from './nodes.js';
+import { nodeText, roleOf } from './nodes.js';
 import { nameOf, taskState } from './tasks.js';
 
 /** Height of the bar above the page. */
 const BAR = 48;
 /** Room for the heading and the legend. */
 const AROUND = 190;
+
+/** The marks before the name of a node, and what they mean. @type {[string, string, (node: SwarmNode) => unknown][]} */
+const MARKS = [
+  ['★', 'leader', (node) => node.manager?.leader],
+  ['◆', 'manager', (node) => node.manager && !node.manager.leader],
+  ['○', 'drained or paused', (node) => node.availability !== 'active'],
+  ['▲', 'silent', (node) => nodeHealth(node).level === 'warn'],
+  ['✕', 'down or not working', (node) => nodeHealth(node).level === 'bad'],
+];
+
+/** @param {SwarmNode} node */
+const marksOf = (node) => MARKS.flatMap(([mark, , applies]) => (applies(node) ? mark : [])).join('');
 
 const columns = computed((tables) => {
   const filter = chosen('q');
@@ -49,13 +61,15 @@ const columns = computed((tables) => {
       isMatchItself: !filter || matches(text),
     };
   };
-  const nodes = [...tables.node.values()]
-    .sort(byName)
-    .map((node) => column(node.id, node.name || node.id, nodeHealth(node).level, nodeText(node)));
-  const waiting = column('', 'Waiting for a node', 'warn', 'waiting');
-  // Those that are empty on purpose stand last.
-  const isIdle = (/** @type {typeof waiting} */ node) => Number(node.level === 'off' && !node.tasks.length);
-  nodes.sort((a, b) => isIdle(a) - isIdle(b));
+  const nodes = [...tables.node.values()].sort(byName).map((node) => ({
+    ...column(node.id, node.name || node.id, nodeHealth(node).level, nodeText(node)),
+    marks: marksOf(node),
+  }));
+  const waiting = { ...column('', 'Waiting for a node', 'warn', 'waiting'), marks: '' };
+  // Managers stand first, and workers that are empty on purpose last.
+  const order = (/** @type {typeof waiting} */ { id, level, tasks }) =>
+    tables.manager.has(id) ? -1 : Number(level === 'off' && !tasks.length);
+  nodes.sort((a, b) => order(a) - order(b));
   const all = waiting.tasks.length ? [waiting, ...nodes] : nodes;
   return all.filter((one) => one.isMatchItself || one.isMatch.includes(true));
 });
@@ -128,7 +142,7 @@ function tip() {
         h(
           'div',
           null,
-          `${nodeHealth(node).text}, ${tasks.filter((one) => one.state === RUNNING).length} of ${plural(tasks.length, 'task')} run`,
+          `${roleOf(node)}, ${nodeHealth(node).text}, ${tasks.filter((one) => one.state === RUNNING).length} of ${plural(tasks.length, 'task')} run`,
         ),
       ];
   const x = Math.min(at.x + 14, innerWidth - 330);
@@ -199,7 +213,8 @@ export function topologyPage() {
     h(
       'div.legend',
       null,
-      ['■ running', '▄ starting', '□ waiting', '· stopping'].map((text) => h('span', { key: text }, text)),
+      ['Nodes:', ...MARKS.map(([mark, meaning]) => `${mark} ${meaning}`)].map((text) => h('span', { key: text }, text)),
+      ['Tasks:', '■ running', '▄ starting', '□ waiting', '· stopping'].map((text) => h('span', { key: text }, text)),
       bad > 0 && chosen('colour') !== 'service' && h('span', null, 'Red: its service has a problem'),
     ),
     h(

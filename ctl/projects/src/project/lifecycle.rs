@@ -101,26 +101,20 @@ impl Options {
         let Chosen { stack, mut services, is_named } =
             self.choice.find(&session.connection).await?;
         let deployed = last_deployed(&session.connection, &stack).await?;
-        match verb {
-            Verb::Restart if is_named => {
-                add_dependents(
-                    &mut services,
-                    list::services(&session.connection, &stack).await?,
-                    &deployed,
-                );
+        if !is_named {
+            let jobs = Vec::from_iter(services.extract_if(.., |service| is_job(service)));
+            if verb == Verb::Stop {
+                warn_of_schedules(&jobs);
             }
-            Verb::Stop if !is_named => warn_of_schedules(&services),
-            _ => {}
+        } else if verb == Verb::Restart {
+            let all = list::services(&session.connection, &stack).await?;
+            add_dependents(&mut services, all, &deployed);
         }
+        refuse_obstacles(&stack, &services, verb)?;
+
         let mut waves = BTreeMap::<isize, Vec<Service>>::new();
         let mut failures = Vec::new();
         for service in services {
-            if let Some(why) = obstacle(&service, verb) {
-                if is_named || !is_job(&service) {
-                    failures.push(Failure::Invalid(one_line(&why)));
-                }
-                continue;
-            }
             let depth = depth(&deployed, service.name());
             waves.entry(if verb == Verb::Stop { -depth } else { depth }).or_default().push(service);
         }
@@ -216,6 +210,14 @@ fn warn_of_schedules(services: &[Service]) {
 }
 
 impl Verb {
+    fn as_str(self) -> &'static str {
+        match self {
+            Verb::Stop => "stop",
+            Verb::Start => "start",
+            Verb::Restart => "restart",
+        }
+    }
+
     fn apply(self, spec: &mut ServiceSpec, former_replicas: u64) {
         match &mut spec.mode {
             Some(Mode::Replicated(mode)) if self == Verb::Stop => mode.replicas = 0,
@@ -227,6 +229,26 @@ impl Verb {
             _ => {}
         }
     }
+}
+
+/// Fails if the verb cannot apply to one of the services, so that a project is not left half
+/// changed. The error has the command for the others.
+fn refuse_obstacles(stack: &str, services: &[Service], verb: Verb) -> Result<(), Failure> {
+    let obstacles = Vec::from_iter(services.iter().filter_map(|service| obstacle(service, verb)));
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+
+    let mut text = obstacles.join(". ");
+    let others = services.iter().filter(|service| obstacle(service, verb).is_none());
+    let others = Vec::from_iter(others.map(|service| key(stack, service.name()))).join(" ");
+    if !others.is_empty() {
+        let verb = verb.as_str();
+        text += &format!(
+            ". Nothing was changed; to {verb} the others, run 'skep {verb} -p {stack} {others}'"
+        );
+    }
+    Err(Failure::Invalid(one_line(&text)))
 }
 
 fn obstacle(service: &Service, verb: Verb) -> Option<String> {

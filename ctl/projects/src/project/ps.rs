@@ -24,8 +24,9 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{
-        BackupStatus, ListServiceHealthRequest, ServiceHealth, SiteHealth, backup_run::Kind,
-        backup_status::Verdict, service_health::Level,
+        BackupStatus, HealthVerdict, ListServiceHealthRequest, ListServiceHealthResponse,
+        ServiceHealth, SiteHealth, backup_run::Kind, backup_status::Verdict, health_verdict,
+        service_health::Level,
     },
     swarmkit::{PortConfig, Service, Task, list_tasks_request::Filters},
 };
@@ -74,7 +75,7 @@ impl Ps {
         // Without a repository, the call fails.
         let backups = repository::summary(connection).await.unwrap_or_default().statuses;
         let row = |service: &Service| {
-            let health = health.iter().find(|health| health.service_id == service.id);
+            let health = health.services.iter().find(|health| health.service_id == service.id);
             let health = health.cloned().unwrap_or_default();
             let wanted = image_of(service.task_spec());
             let old = old_images.get(&service.id);
@@ -89,6 +90,7 @@ impl Ps {
                 "Image": image,
                 "OldImages": old.map(OldImages::names).unwrap_or_default(),
                 "Status": status(service, &health),
+                "Verdict": verdict_word(&health),
                 "Nodes": nodes(service, &tasks, &names),
                 "Ports": ports::shown(published(service)),
                 "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
@@ -99,31 +101,52 @@ impl Ps {
         let rows: Vec<Value> = services.iter().map(row).collect();
         session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)?;
         if self.options.format == Format::Table && !self.options.quiet {
-            point_to_causes(&services, &health);
+            point_to_causes(&stack, &services, &health);
         }
         Ok(())
     }
 }
 
-pub async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
+pub async fn health(connection: &Connection) -> Result<ListServiceHealthResponse, Failure> {
     let request = connection.request(ListServiceHealthRequest::default());
     let reply = connection.diagnosis().list_service_health(request).await;
-    Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner().services)
+    Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner())
 }
 
-fn point_to_causes(services: &[Service], health: &[ServiceHealth]) {
+fn verdict_word(health: &ServiceHealth) -> String {
+    let level = health.verdict.as_ref().map(HealthVerdict::level).unwrap_or_default();
+    level.as_str_name().trim_start_matches("LEVEL_").to_lowercase()
+}
+
+/// Prints a note for each service that is not as it should be, and for a failed deployment.
+fn point_to_causes(stack: &str, services: &[Service], all: &ListServiceHealthResponse) {
+    let mut has_warning = false;
     for service in services {
-        let own = health.iter().find(|health| health.service_id == service.id);
-        let state = match own {
-            Some(health) if health.level() == Level::Problem => "has a problem",
-            Some(health) if health.running_tasks < health.desired_tasks && !is_job(service) => {
-                "lacks tasks"
-            }
-            _ => continue,
-        };
+        let own = all.services.iter().find(|health| health.service_id == service.id);
+        let Some(health) = own else { continue };
         let name = one_line(service.name());
+        let state = if health.level() == Level::Problem {
+            "has a problem".to_owned()
+        } else if let Some(warning) = warning(&health.verdict) {
+            has_warning = true;
+            format!("has a warning: {warning}")
+        } else if health.running_tasks < health.desired_tasks && !is_job(service) {
+            "lacks tasks".to_owned()
+        } else {
+            continue;
+        };
         eprintln!("Note: {name} {state}; see 'skep service explain {name}' and 'skep doctor'");
     }
+
+    let own = all.stacks.iter().find(|health| health.name == stack);
+    if !has_warning && let Some(warning) = own.and_then(|health| warning(&health.verdict)) {
+        eprintln!("Note: {} has a warning: {warning}; see 'skep doctor'", one_line(stack));
+    }
+}
+
+fn warning(verdict: &Option<HealthVerdict>) -> Option<String> {
+    let verdict = verdict.as_ref().filter(|it| it.level() == health_verdict::Level::Warning)?;
+    Some(one_line(&verdict.summary))
 }
 
 pub fn status(service: &Service, health: &ServiceHealth) -> String {

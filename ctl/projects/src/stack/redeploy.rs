@@ -21,8 +21,8 @@ use crate::{
 /// Deploy the files of 'skep stack files' again, with your changes
 ///
 /// It needs no project folder, and builds nothing. Variables, secrets, configs, mounted files and
-/// built images stay as in that deployment, unless you supply others. Stored variables have their
-/// current values. The exit code of --dry-run is 10 if there are changes.
+/// built images stay as in that deployment, unless you supply others. A value of 'skep env' that
+/// was stored since then is used too. The exit code of --dry-run is 10 if there are changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep stack redeploy --file compose.yaml --dry-run shop

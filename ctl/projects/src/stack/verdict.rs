@@ -36,7 +36,7 @@ pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
     };
     let mut problems = Vec::new();
     for service in services.iter().filter(|service| purpose_of_service(service).is_none()) {
-        let health = all.iter().find(|health| health.service_id == service.id);
+        let health = all.services.iter().find(|health| health.service_id == service.id);
         if let Some(health) = health.filter(|health| health.level() == Level::Problem) {
             problems.push(Problem {
                 service: service.name().to_owned(),

@@ -36,7 +36,7 @@ impl Doctor {
     pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let request = DiagnoseRequest::default();
         let found = Diagnosis::make(target, timeout, &self.machine, request).await.findings;
-        print(&found, severity_word, self.format)?;
+        print(&found, Severity::as_str, self.format)?;
         if found.is_empty() {
             eprintln!("Nothing was found in your stacks. Only administrators see all checks.");
         }
@@ -44,16 +44,5 @@ impl Doctor {
             0 => Ok(()),
             count => Err(Failure::Problems { count }),
         }
-    }
-}
-
-/// Returns the name of a severity in the output of `skep doctor`.
-pub(crate) fn severity_word(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Problem => "problem",
-        Severity::Warning => "warning",
-        Severity::Unchecked => "unchecked",
-        Severity::Note => "note",
-        Severity::Fine => "fine",
     }
 }

@@ -1,5 +1,6 @@
 //! `skep node`: the nodes of the swarm.
 
+mod demotion;
 mod drain;
 mod left_behind;
 mod list;

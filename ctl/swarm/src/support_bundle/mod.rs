@@ -22,14 +22,12 @@ use skep_ctl_base::{
     errors::Failure, findings, message_json::own_message_json, output::Output, target::Target,
 };
 use skep_ctl_operations::machine::Machine;
+use skep_diagnosis::Severity;
 use skep_diagnosis::machine;
 use skep_proto::skep::DiagnoseRequest;
 
 use self::{archive::TextFile, contents::Contents, redact::Redactor, scrub::Scrubber};
-use crate::{
-    doctor::{Diagnosis, severity_word},
-    status,
-};
+use crate::{doctor::Diagnosis, status};
 
 /// The end of each manager's log. A manager keeps no more in memory.
 const LOG_BYTES_MAX: u32 = 512 << 10;
@@ -94,10 +92,10 @@ impl SupportBundle {
 fn add_findings(contents: &mut Contents, diagnosis: &Diagnosis) {
     let found = &diagnosis.findings;
     let lines: Vec<String> =
-        found.iter().flat_map(|finding| findings::lines(finding, severity_word)).collect();
+        found.iter().flat_map(|finding| findings::lines(finding, Severity::as_str)).collect();
     let text = lines.join("\n") + "\n";
     contents.add_text("doctor.txt", "what 'skep doctor' found, the worst first: begin here", &text);
-    let rows = found.iter().map(|finding| findings::row(finding, severity_word));
+    let rows = found.iter().map(|finding| findings::row(finding, Severity::as_str));
     contents.add_lines("doctor.json", "the same for programs", rows);
 }
 

@@ -184,3 +184,28 @@ fn an_empty_file_or_pipe_is_refused_as_empty() {
     }
     assert_eq!(succeeds(&daemon, "skep swarm ca"), root);
 }
+
+#[test]
+fn stop_changes_nothing_while_a_global_service_would_stay() {
+    let daemon = Daemon::with_workers(1);
+    daemon.write(
+        "compose.yaml",
+        "name: shop
+services:
+  web: {image: app, deploy: {update_config: {monitor: 100ms}}}
+  agent: {image: app, deploy: {mode: global, update_config: {monitor: 100ms}}}",
+    );
+    succeeds(&daemon, "skep up -q");
+    let before = tasks(&daemon, "web");
+
+    let refused = daemon.run("skep stop");
+
+    assert!(!refused.status.success());
+    assert_eq!(tasks(&daemon, "web"), before);
+
+    let error = text(&refused);
+    let advice = error.split('\'').find(|part| part.starts_with("skep stop")).expect(&error);
+    succeeds(&daemon, advice);
+    assert_eq!(tasks(&daemon, "web"), "");
+    assert_ne!(tasks(&daemon, "agent"), "");
+}

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use skep_control::control::service_status;
 use skep_objects::{
+    containers::tasks_of,
     cron::is_scheduled,
     labels,
     service::is_job,
@@ -37,14 +38,17 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Computes the health of a service. This reads all of its tasks.
 pub fn service_health(tables: &Tables, service: &Service, now: SystemTime) -> ServiceHealth {
-    let tasks = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
-    let alive = tasks.map(|task| &**task).filter(|task| is_alive(task)).collect();
-    let subject = Subject { tables, service, now, alive, counts: counts(tables, service) };
+    let subject = Subject::new(tables, service, now);
     let (level, summary) = match subject.failure().or_else(|| subject.missing_tasks()) {
         Some(problem) => (Level::Problem, problem),
         None => subject.activity(),
     };
     ServiceHealth { level: level.into(), summary: summary.to_owned(), ..subject.counts }
+}
+
+/// Returns why tasks of a service are missing, unless they are just starting.
+pub fn missing_tasks(tables: &Tables, service: &Service, now: SystemTime) -> Option<&'static str> {
+    Subject::new(tables, service, now).missing_tasks()
 }
 
 /// Returns the health of a service with only its task counts filled in.
@@ -70,7 +74,12 @@ struct Subject<'t> {
     counts: ServiceHealth,
 }
 
-impl Subject<'_> {
+impl<'t> Subject<'t> {
+    fn new(tables: &'t Tables, service: &'t Service, now: SystemTime) -> Subject<'t> {
+        let alive = tasks_of(tables, service).filter(|task| is_alive(task)).collect();
+        Subject { tables, service, now, alive, counts: counts(tables, service) }
+    }
+
     fn failure(&self) -> Option<&'static str> {
         let Subject { tables, service, now, .. } = *self;
         match UpdatePhase::of(service) {

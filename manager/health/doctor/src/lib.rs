@@ -14,6 +14,7 @@ mod certificates;
 mod clocks;
 mod clones;
 mod connections;
+mod deployments;
 mod encryption;
 mod engine_versions;
 mod failures;
@@ -24,6 +25,7 @@ mod images;
 mod ipvs;
 mod machines;
 mod managers;
+mod metrics;
 mod name_conflicts;
 mod networks;
 mod node_disks;
@@ -44,18 +46,21 @@ mod restarts;
 mod rollouts;
 mod safe_advice;
 #[cfg(test)]
+mod sample_swarm;
+#[cfg(test)]
 mod samples;
 mod services;
 mod site_health;
 mod sites;
 mod socket_mounts;
 mod task_names;
+mod verdicts;
 mod volumes;
 mod workloads;
 
 use std::time::SystemTime;
 
-use skep_diagnosis::Finding;
+use skep_diagnosis::{Finding, Id, Severity, title};
 use skep_proto::{
     skep::{DiagnosisManager, DiagnosisReport},
     swarmkit::Cluster,
@@ -63,7 +68,12 @@ use skep_proto::{
 use skep_store::Tables;
 
 pub use self::{
-    health::service_health, notifications::for_notifications, site_health::health_with_sites,
+    health::service_health,
+    managers::count_voters,
+    metrics::FindingMetrics,
+    notifications::for_notifications,
+    site_health::health_with_sites,
+    verdicts::{mark_as_unknown, verdicts},
 };
 
 /// The findings that each check lists.
@@ -125,9 +135,14 @@ const CHECKS: &[Check] = &[
     name_conflicts::name_conflicts,
     task_names::unnamed_tasks,
     services::replicas,
+    services::waiting_jobs,
+    verdicts::stopped_services,
+    deployments::failed_deployments,
     rollouts::paused_updates,
     rollouts::blocked_updates,
+    rollouts::rolled_back_updates,
     restarts::failing_tasks,
+    restarts::first_failures,
     workloads::sticky_slots,
     workloads::canaries,
     workloads::scheduled_jobs,
@@ -155,8 +170,21 @@ const CHECKS: &[Check] = &[
 /// Everything that the checks find, the worst first.
 pub fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found: Vec<Finding> = CHECKS.iter().flat_map(|check| check(facts)).collect();
+    if count_voters(facts).is_some_and(|quorum| !quorum.has_leader) {
+        found.iter_mut().for_each(mark_as_last_known);
+    }
     found.sort_by_key(|finding| finding.severity);
     found
+}
+
+/// Without a leader, no status of a node or a task is stored. So a good one proves nothing.
+fn mark_as_last_known(finding: &mut Finding) {
+    if finding.severity == Severity::Fine && [Id::Nodes, Id::ServiceReplicas].contains(&finding.id)
+    {
+        finding.severity = Severity::Unchecked;
+        finding.title = title!("only the last known state is available");
+        finding.detail = format!("when the swarm last had a leader: {}", finding.detail);
+    }
 }
 
 /// Describes the first problem, in words that stay the same while it lasts.

@@ -10,7 +10,7 @@ use skep_diagnosis::{
 };
 use skep_proto::{
     pairing::{is_pair, partner_id},
-    skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer},
+    skep::{DiagnosisManager, GetRaftStatusResponse, Quorum, RaftPeer},
     swarmkit::Node,
 };
 
@@ -55,17 +55,32 @@ fn voters<'a>(facts: &Facts<'a>) -> Vec<&'a DiagnosisManager> {
     facts.managers.iter().filter(|manager| !learners.contains(&*manager.node_id)).collect()
 }
 
+/// Counts the voting managers that work. Returns `None` outside of a raft group.
+pub fn count_voters(facts: &Facts<'_>) -> Option<Quorum> {
+    if !facts.has_group() {
+        return None;
+    }
+    let voters = voters(facts);
+    let lost = voters.iter().filter(|manager| !works(facts, manager));
+    let lost_ids = Vec::from_iter(lost.map(|manager| manager.node_id.clone()));
+    let margin = margin(voters.len(), voters.len() - lost_ids.len());
+
+    let mut rafts = facts.reports().filter_map(|(_, report)| report.raft.as_ref());
+    Some(Quorum {
+        voters: voters.len() as u32,
+        lost_ids,
+        margin: margin.map(|count| count as u32),
+        has_leader: margin.is_some() && rafts.any(|raft| raft.leader_raft_id != 0),
+    })
+}
+
 /// Reports how many more managers may fail.
 pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
-    if !facts.has_group() {
-        return Vec::new();
-    }
-
-    let voters = voters(facts);
-    let members = voters.len();
-    let answering = voters.into_iter().filter(|manager| works(facts, manager)).count();
+    let Some(quorum) = count_voters(facts) else { return Vec::new() };
+    let members = quorum.voters as usize;
+    let answering = members - quorum.lost_ids.len();
     let of = format!("{answering} of {} work", counted(members, "manager"));
-    let Some(margin) = margin(members, answering) else {
+    let Some(margin) = quorum.margin else {
         let what = format!("{of}, and {} are needed: nothing can be changed", needed(members));
         let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/operations/recovery.md.";
         return vec![
@@ -74,10 +89,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
         ];
     };
 
-    let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
-        report.raft.as_ref().is_some_and(|raft| raft.leader_raft_id != 0)
-    };
-    if !facts.reports().any(|(_, report)| has_leader(report)) {
+    if !quorum.has_leader {
         let what = format!("{of}, but there is no leader: nothing can be changed");
         let advice = "Wait some seconds. If it stays so, check that the managers reach each other.";
         let show = Action::skep(Risk::None, ActionKind::ShowManagers, ["raft", "status"]);
@@ -89,14 +101,16 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     }
 
     let add = "Add managers until there are 3, which can lose one, or 5, which can lose two.";
-    let join = Action::run(Risk::None, ["skep", "swarm", "join-token", "manager"]);
+    let join = Action::skep(Risk::None, ActionKind::AddManager, ["swarm", "join-token", "manager"]);
     let too_few = |id, title, what: &str| {
         Finding::warning(id, title, what).advice(Risk::None, add).actions([join])
     };
     vec![match (margin, members) {
         (0, 1) => {
             let what = "the swarm has one manager; while it is down, nothing can be changed";
-            too_few(Id::QuorumMargin, title!("the only manager must not fail"), what)
+            let finding = too_few(Id::QuorumMargin, title!("the only manager must not fail"), what);
+            // A single manager is a choice.
+            Finding { severity: Severity::Note, ..finding }
         }
         (0, 2) => {
             let what = "the swarm has 2 managers; while either is down, nothing can be changed";
@@ -239,7 +253,7 @@ mod tests {
         };
         for (answering, silent, expected) in [
             (3, 0, "quorum-margin Fine"),
-            (1, 0, "quorum-margin Warning"),
+            (1, 0, "quorum-margin Note"),
             (2, 0, "quorum-margin Warning"),
             (4, 0, "even-managers Warning"),
             (2, 1, "quorum-margin Warning"),

@@ -1,6 +1,8 @@
 //! Machines that need a reboot or a restart of `skepd`, and the round that does that.
 
-use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, Title, title};
+use skep_diagnosis::{
+    Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, Title, title,
+};
 use skep_objects::{
     auto_update::{REBOOT_WINDOW_LABEL, schedule_in},
     node::machines,
@@ -99,27 +101,35 @@ pub fn rounds(facts: &Facts<'_>) -> Vec<Finding> {
     }
 
     let Ok(round) = reboots::round(tables) else { return found };
-    if round.phase() == Phase::Waiting && !round.message.is_empty() {
-        let what = format!("the round of reboots waits: {}", round.message);
-        let title = title!("a round of reboots waits");
-        let words = ["node", "reboot", "--cancel"];
-        found.push(
-            Finding::new(Id::Rebooting, Severity::Note, title, what)
-                .advice(Risk::None, "It continues by itself. To end it:")
-                .actions([Action::skep(Risk::None, ActionKind::CancelReboots, words)]),
-        );
-    } else if let Some(machine) = reboots::current(&round).filter(|_| !reboots::has_ended(&round)) {
-        let what = format!("a round of reboots has reached {}", machine.hostname);
-        found.push(Finding::new(
-            Id::Rebooting,
-            Severity::Note,
-            title!("a round of reboots runs"),
-            what,
-        ));
-    }
-
+    found.extend(in_progress(&round));
     found.extend(failed(&round, skep_https::seconds(facts.now)));
     found
+}
+
+/// Reports a round that has not ended, for the machines whose turn is still to come.
+fn in_progress(round: &RebootRound) -> Option<Finding> {
+    let (title, what) = if round.phase() == Phase::Waiting && !round.message.is_empty() {
+        (
+            title!("a round of reboots waits"),
+            format!("the round of reboots waits: {}", round.message),
+        )
+    } else {
+        let machine = reboots::current(round).filter(|_| !reboots::has_ended(round))?;
+        let what = format!("a round of reboots has reached {}", machine.hostname);
+        (title!("a round of reboots runs"), what)
+    };
+
+    let left = round.machines.iter().filter(|machine| !machine.is_done);
+    let left =
+        left.map(|machine| Object::new(ObjectKind::Node, &machine.node_id, &machine.hostname));
+    let cancel =
+        Action::skep(Risk::None, ActionKind::CancelReboots, ["node", "reboot", "--cancel"]);
+    Some(
+        Finding::new(Id::Rebooting, Severity::Note, title, what)
+            .advice(Risk::None, "It continues by itself. To end it:")
+            .actions([cancel])
+            .objects(left),
+    )
 }
 
 fn failed(round: &RebootRound, now: i64) -> Option<Finding> {

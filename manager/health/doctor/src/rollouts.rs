@@ -1,10 +1,11 @@
-//! Updates that are paused or blocked, though their service may have all its tasks.
+//! Updates that are paused, blocked or rolled back, though their service may have all its tasks.
 
 use std::sync::Arc;
 
 use skep_diagnosis::{ActionKind, Finding, Id, Risk, title};
 use skep_objects::{
-    names,
+    containers::tasks_of,
+    labels, names,
     successor::REPLACES_LABEL,
     task::is_alive,
     update_phase::{UpdatePhase, last_error},
@@ -13,7 +14,7 @@ use skep_proto::swarmkit::{Service, Task};
 use skep_records::image_updates::update_may_have_migrated;
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX, actions, objects, services::shortfall};
+use super::{Facts, LISTED_MAX, actions, deployments, objects, services::shortfall};
 
 /// Updates and rollbacks that wait for the operator.
 pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
@@ -70,6 +71,46 @@ pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
         )
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Reports the services that have returned to their previous spec by themselves.
+pub fn rolled_back_updates(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let finding = |service: &Arc<Service>| {
+        let cause = unresolved_rollback(tables, service)?;
+        let what =
+            format!("the update of service {} was rolled back: {cause}", names::service(service));
+        Some(
+            Finding::warning(Id::UpdateRolledBack, title!("the update was rolled back"), what)
+                .advice(Risk::None, "Find out why, and then update it again:")
+                .actions([actions::show_service("ps", service)])
+                .objects([objects::service(service)]),
+        )
+    };
+    tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Returns the cause of an automatic rollback that is still the last change of a service. If the
+/// update was part of a deployment, or one has followed, the stack has the finding instead.
+pub fn unresolved_rollback<'t>(tables: &'t Tables, service: &'t Service) -> Option<&'t str> {
+    // Only a rollback by hand keeps the spec that it has left.
+    if UpdatePhase::of(service) != UpdatePhase::RolledBack || service.previous_spec.is_some() {
+        return None;
+    }
+    let started_at = service.update_status.as_ref()?.started_at?.seconds;
+    let last = labels::stack(service).and_then(|stack| deployments::last(tables, stack));
+    if last.is_some_and(|last| last.finished_at.is_none_or(|at| at.seconds >= started_at)) {
+        return None;
+    }
+    rollback_cause(tables, service)
+}
+
+/// Returns the error of the update that a service has rolled back.
+pub fn rollback_cause<'t>(tables: &'t Tables, service: &'t Service) -> Option<&'t str> {
+    let tasks = tasks_of(tables, service);
+    let abandoned = tasks.filter(|task| task.spec_version != service.spec_version);
+    let stated = service.update_status.as_ref()?.message.split_once(" due to ");
+    last_error(service, abandoned).or(stated.map(|(_, cause)| cause))
 }
 
 /// Returns the error of a new task that holds up an update, while the old task waits for it.

@@ -11,19 +11,22 @@ use skep_docker_json::words::capitalized;
 use skep_objects::{
     cron::is_scheduled,
     labels, names,
-    service::is_global,
+    service::{is_global, is_job},
     task::{created_at, has_ended, is_alive, state},
     task_end::{has_crashed, has_exited, has_finished, run_time},
 };
 use skep_proto::{
     ids::ServiceId,
-    skep::{ExplainResponse, TaskExplanation},
+    skep::{ExplainResponse, TaskExplanation, service_health::Level},
     swarmkit::{Node, Service, Task, TaskState, service_spec::Mode},
 };
 use skep_rpc_workloads::scheduling::{Subject, explain};
 use skep_store::{By, Tables};
 
-use super::{Facts, LISTED_MAX, actions, objects, pairs::has_frozen_engine, planned_stops};
+use super::{
+    Facts, LISTED_MAX, actions, health::missing_tasks, objects, pairs::has_frozen_engine,
+    planned_stops, service_health,
+};
 
 const ID: Id = Id::ServiceReplicas;
 /// Services that are explained: each explanation reads every task.
@@ -85,6 +88,11 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
                 .actions([actions::show_service("explain", service)])
                 .objects([objects::service(service)])
         });
+    let listed = listed.zip(&below).map(|(finding, (.., service))| Finding {
+        is_starting: service_health(tables, service, facts.now).level() != Level::Problem,
+        ..finding
+    });
+
     let rest = total.saturating_sub(LISTED_MAX);
     let rest = (rest > 0).then(|| {
         let what = format!("{rest} more services have fewer tasks than they should");
@@ -93,6 +101,23 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
             .actions([Action::skep(Risk::None, ActionKind::ListServices, ["service", "ls"])])
     });
     listed.chain(rest).collect()
+}
+
+/// Reports the jobs whose tasks cannot start. They have no replicas that could be missing.
+pub fn waiting_jobs(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let jobs = tables.all::<Service>().filter(|service| is_job(service));
+    let findings = jobs.filter_map(|job| {
+        let what =
+            format!("job {}: {}", names::service(job), missing_tasks(tables, job, facts.now)?);
+        Some(
+            Finding::warning(ID, title!("the tasks of the job do not run"), what)
+                .advice(Risk::None, "Find out why:")
+                .actions([actions::show_service("explain", job)])
+                .objects([objects::service(job)]),
+        )
+    });
+    findings.take(LISTED_MAX).collect()
 }
 
 /// Containers keep running while their engine is frozen, so their service is not known to be down.

@@ -1,6 +1,8 @@
 //! The service. Every daemon has it, with or without a manager.
 
-use skep_doctor::{Facts, findings, first_problem, health_with_sites};
+use skep_doctor::{
+    Facts, count_voters, findings, first_problem, health_with_sites, mark_as_unknown, verdicts,
+};
 use skep_proto::skep::{
     DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport, DiagnosisReportRequest,
     ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth,
@@ -8,18 +10,19 @@ use skep_proto::skep::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{collect::collect, report::Reporter};
+use super::{checker::ForMetrics, collect::collect, report::Reporter};
 
 /// Serves `skep.v1.Diagnosis`. Cheap to clone.
 #[derive(Clone)]
 pub struct DiagnosisService {
     pub(super) reporter: Reporter,
+    pub(super) for_metrics: ForMetrics,
 }
 
 impl DiagnosisService {
     /// Creates the service of the daemon that `reporter` describes.
     pub fn new(reporter: Reporter) -> DiagnosisService {
-        DiagnosisService { reporter }
+        DiagnosisService { reporter, for_metrics: ForMetrics::default() }
     }
 
     /// Collects the reports of all managers, and returns the findings. Takes some seconds at most.
@@ -31,6 +34,7 @@ impl DiagnosisService {
         let answer = |facts: &Facts<'_>| DiagnoseResponse {
             findings: findings(facts).into_iter().map(Into::into).collect(),
             managers: facts.managers.to_vec(),
+            quorum: count_voters(facts),
         };
         self.decide(managers, answer).await
     }
@@ -44,7 +48,7 @@ impl DiagnosisService {
     /// Returns the health of each service, with its sites.
     pub(crate) async fn service_health(&self) -> Result<Vec<ServiceHealth>, Status> {
         let services = self.decide(Vec::new(), health_with_sites).await?;
-        services.ok_or_else(|| Status::unavailable("this node is not a manager"))
+        services.ok_or_else(not_a_manager)
     }
 
     /// Makes the managers and nodes check their disks and engines now, because their results may be
@@ -79,13 +83,22 @@ impl DiagnosisService {
     }
 }
 
+fn not_a_manager() -> Status {
+    Status::unavailable("this node is not a manager")
+}
+
 #[tonic::async_trait]
 impl Diagnosis for DiagnosisService {
     async fn list_service_health(
         &self,
         _: Request<ListServiceHealthRequest>,
     ) -> Result<Response<ListServiceHealthResponse>, Status> {
-        Ok(Response::new(ListServiceHealthResponse { services: self.service_health().await? }))
+        let manager = self.reporter.manager.as_ref().ok_or_else(not_a_manager)?;
+        let mut reply = self.decide(Vec::new(), verdicts).await?.ok_or_else(not_a_manager)?;
+        if manager.raft.status().leader_raft_id == 0 {
+            mark_as_unknown(&mut reply);
+        }
+        Ok(Response::new(reply))
     }
 
     async fn get_report(

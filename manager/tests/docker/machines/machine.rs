@@ -2,6 +2,8 @@
 
 use std::{
     fmt::Display,
+    fs,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
@@ -114,8 +116,32 @@ impl Machine {
         self.released_skep.lock().clone().unwrap_or_else(program)
     }
 
+    /// Starts `skepd` with a `systemctl` that calls it the main process of its unit, and refuses all
+    /// else. Returns the file in which that notes its calls.
+    pub fn start_skepd_as_unit(&self) -> PathBuf {
+        let folder = self.host().log_path().with_file_name("systemd");
+        let (program, calls) = (folder.join("systemctl"), folder.join("calls"));
+        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(self.host().run_dir().join("systemd/system")).unwrap();
+        let script = format!(
+            "#!/bin/sh\necho \"$*\" >> {}\n[ \"$3 $4\" = '--property=MainPID skepd.service' ] && echo $PPID\n",
+            calls.display()
+        );
+        fs::write(&program, script).unwrap();
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+
+        let mut command = self.host().command("env");
+        command.arg(format!("PATH={}:{}", folder.display(), std::env::var("PATH").unwrap()));
+        command.arg(env!("CARGO_BIN_EXE_skepd"));
+        self.spawn_skepd(command, &[]);
+        calls
+    }
+
     fn start_skepd_from(&self, program: &Path, arguments: &[&str]) {
-        let mut command = self.host().command(program);
+        self.spawn_skepd(self.host().command(program), arguments);
+    }
+
+    fn spawn_skepd(&self, mut command: Command, arguments: &[&str]) {
         command.arg(format!("--engine=unix://{ENGINE_SOCKET}")).args(arguments);
         let process = HostProcess::spawn(&mut command, &self.skepd_log()).unwrap();
         *self.skepd.lock() = Some(process);

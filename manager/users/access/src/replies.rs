@@ -1,6 +1,6 @@
 //! Filters the replies of each rpc for a user who is no administrator.
 
-use skep_diagnosis::Id;
+use skep_diagnosis::{Id, ObjectKind};
 use skep_proto::{
     roles::Permission::{Deploy, Discover, View},
     skep::{self, AddressHolderKind, PlacementExplanation, TaskSummary},
@@ -113,6 +113,7 @@ fn image_updates(reply: &mut skep::ListImageUpdatesResponse, scope: &Scope<'_>) 
 
 fn health(reply: &mut skep::ListServiceHealthResponse, scope: &Scope<'_>) {
     reply.services.retain(|health| scope.may_for_service(Discover, &health.service_id));
+    reply.stacks.retain(|stack| scope.may(View, Some(&stack.name)));
 }
 
 /// Clients match the statuses to their request by position.
@@ -239,7 +240,11 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
         scope.may_for_service(View, id)
             || scope.find::<Task>(id).is_ok_and(|task| scope.may(View, stack_of_task(task)))
     };
-    reply.findings.retain(|finding| finding.objects.iter().any(|object| is_own(&object.id)));
+    let is_about_own = |object: &skep::DiagnosisObject| {
+        let is_stack = object.kind == ObjectKind::Stack.as_str();
+        if is_stack { scope.may(View, Some(&object.name)) } else { is_own(&object.id) }
+    };
+    reply.findings.retain(|finding| finding.objects.iter().any(is_about_own));
     hide_foreign_volumes(&mut reply.findings, scope);
     let is_visible = |text: &String| {
         let mut scrubbed = text.clone();
@@ -247,7 +252,8 @@ fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
         scrubbed == *text
     };
     let may_see = |object: &skep::DiagnosisObject| {
-        if object.id.is_empty() { is_visible(&object.name) } else { is_own(&object.id) }
+        let has_only_a_name = object.id.is_empty() && object.kind != ObjectKind::Stack.as_str();
+        if has_only_a_name { is_visible(&object.name) } else { is_about_own(object) }
     };
     for finding in &mut reply.findings {
         finding.objects.retain(may_see);

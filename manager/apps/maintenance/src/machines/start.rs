@@ -181,6 +181,9 @@ pub fn window_opened_at(node: &Node, now: i64) -> Option<i64> {
 
 /// Returns why the leader cannot restart anything on this machine, or `None` if it can.
 pub fn why_unable(samples: &Samples, node: &Node) -> Option<&'static str> {
+    if skep_objects::node::is_simulated(node) {
+        return Some("it is simulated, and has no machine to restart");
+    }
     let Some(report) = samples.of_node(node) else {
         return Some("no skepd with a Docker Engine reports from there");
     };

@@ -132,6 +132,11 @@ fn engine_labels(node: &Node) -> Option<&BTreeMap<String, String>> {
 }
 
 fn promotable(tables: &Tables, group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
+    if skep_objects::node::is_simulated(node) {
+        return Err(ControlError::Precondition(
+            "a simulated worker cannot become a manager; run 'skepd dev add' for a new one".into(),
+        ));
+    }
     if tables.count::<Volume>() > 0 {
         check_manager(node)?;
     }

@@ -2,7 +2,10 @@
 
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use skep_diagnosis::finding::{command, shortened};
+use skep_diagnosis::{
+    Id,
+    finding::{command, shortened},
+};
 use skep_notify::Check;
 use skep_objects::{
     containers::{container_id, is_running, service, tasks_of},
@@ -10,7 +13,7 @@ use skep_objects::{
     service::is_job,
     task::{created_at, is_on_lost_node},
     task_end::{has_crashed, has_exited, run_time, status_time},
-    update_phase::{UpdatePhase, last_error},
+    update_phase::UpdatePhase,
 };
 use skep_proto::{
     skep::{
@@ -21,7 +24,10 @@ use skep_proto::{
 use skep_store::Tables;
 
 use super::maintenance::Maintenance;
-use crate::{Facts, LISTED_MAX, health_with_sites, safe_advice};
+use crate::{
+    Facts, LISTED_MAX, deployments::is_rolled_back, health_with_sites, rollouts::rollback_cause,
+    safe_advice,
+};
 
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
@@ -71,7 +77,7 @@ impl<'f> FailedChanges<'f> {
         FailedChanges { facts, tables, health: OnceCell::new() }
     }
 
-    /// Returns the recent failed changes that have no finding, the newest first. An image update
+    /// Returns the recent failed changes, the newest first. An image update
     /// reports its own failures.
     pub fn recent(&self, maintenance: &Maintenance) -> Vec<FailedChange> {
         let all = Vec::from_iter(skep_records::list_readable::<Deployment>(self.tables, &[]));
@@ -123,13 +129,12 @@ impl<'f> FailedChanges<'f> {
         let later = all.iter().filter(|other| other.stack == *stack && other.number > *number);
         let success = later.filter(|other| other.state() == DeploymentState::Complete);
         let success = success.min_by_key(|other| other.number);
-        let is_undone = |service: &&Service| UpdatePhase::of(service) == UpdatePhase::RolledBack;
         let (title, sequel) = match success {
             Some(later) => (
                 "a deployment failed, but a later one has succeeded",
                 format!(", but deployment {} has succeeded since. The error was", later.number),
             ),
-            None if !failed.is_empty() && failed.iter().all(is_undone) => (
+            None if is_rolled_back(self.tables, deployment) => (
                 "a deployment failed, and was rolled back",
                 ", and was rolled back. The error was".to_owned(),
             ),
@@ -144,27 +149,24 @@ impl<'f> FailedChanges<'f> {
             impact,
             failed_task_id: self.failed_task(&failed, began_at),
             ended_at: success.and_then(|later| later.finished_at).unwrap_or_default().seconds,
-            ..failure("deployment-failed", finished_at, what, ["skep", "stack", "status", stack])
+            ..failure(Id::DeploymentFailed, finished_at, what, ["skep", "stack", "status", stack])
         };
         Some(self.change(item, state, finished_at))
     }
 
-    /// An update that was rolled back. It leaves no finding, since the service runs.
+    /// Reports an update that was rolled back, automatically or by hand.
     fn rollback(&self, service: &Service) -> Option<FailedChange> {
         let status =
             service.update_status.as_ref().filter(|_| UpdatePhase::of(service).is_rollback())?;
         let started_at = Some(status.started_at?.seconds).filter(|at| self.is_recent(*at))?;
-        let tasks = tasks_of(self.tables, service);
-        let abandoned = tasks.filter(|task| task.spec_version != service.spec_version);
-        let stated = status.message.split_once(" due to ").map(|(_, cause)| cause);
-        let (name, cause) = (names::service(service), last_error(service, abandoned).or(stated)?);
+        let (name, cause) = (names::service(service), rollback_cause(self.tables, service)?);
         let what = format!("the update of service {name} was rolled back: {cause}");
         let (state, impact) = self.impact(&[service], started_at);
         let item = Item {
             title: "the update was rolled back".into(),
             impact,
             failed_task_id: self.failed_task(&[service], started_at),
-            ..failure("update-rolled-back", started_at, what, ["skep", "service", "ps", name])
+            ..failure(Id::UpdateRolledBack, started_at, what, ["skep", "service", "ps", name])
         };
         Some(self.change(item, state, started_at))
     }
@@ -260,10 +262,10 @@ impl<'f> FailedChanges<'f> {
 }
 
 /// `details` is a command that ends with the name of the object.
-fn failure(kind: &str, happened_at: i64, what: String, details: [&str; 4]) -> Item {
+fn failure(kind: Id, happened_at: i64, what: String, details: [&str; 4]) -> Item {
     let [.., name] = details;
     Item {
-        kind: kind.to_owned(),
+        kind: kind.to_string(),
         object_ids: vec![format!("{name}/{happened_at}")],
         is_problem: true,
         what: safe_advice::without_commands(&what),

@@ -12,19 +12,19 @@ use std::{
 };
 
 use skep_control::control::service_status;
-use skep_diagnosis::{Finding, Id, ObjectKind, Severity, finding::shortened};
+use skep_diagnosis::{Finding, Id, ObjectKind, finding::shortened};
 use skep_notify::Check;
 use skep_objects::{containers::tasks_of, node::is_paired_daemon, volumes::mounts_any};
 use skep_proto::{
     pairing::partner_id,
-    skep::{NotificationItem as Item, NotificationPart as Part, service_health::Level},
+    skep::{NotificationItem as Item, NotificationPart as Part},
     swarmkit::{Node, Service},
 };
 use skep_records::{ReadResult as _, reboots};
 use skep_store::Tables;
 
 use self::{failed_changes::FailedChanges, maintenance::Maintenance};
-use crate::{Facts, LISTED_MAX, findings, safe_advice, service_health};
+use crate::{Facts, LISTED_MAX, findings, safe_advice};
 
 /// The parts of one finding that are told apart.
 const PARTS_MAX: usize = 50;
@@ -35,23 +35,17 @@ const URGENT_WARNINGS: [Id; 3] = [Id::JobFailed, Id::RebootFailed, Id::VolumeSpl
 /// Runs all checks. `None` without the stored objects.
 pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let (tables, mut check) = (facts.tables?, Check::default());
-    let is_starting = |id: &String| {
-        let service = tables.get_text::<Service>(id);
-        service.is_some_and(|service| {
-            service_health(tables, service, facts.now).level() != Level::Problem
-        })
-    };
     let maintenance = Maintenance::new(tables, skep_https::seconds(facts.now));
     let changes = FailedChanges::new(facts, tables);
     let mut counts = BTreeMap::<Id, usize>::new();
-    // Advice on a spec is printed when it is deployed, and a single manager is a choice.
-    let is_advice =
-        |id: &Id| *id == Id::ServiceSpec || *id == Id::QuorumMargin && facts.managers.len() == 1;
-    let is_news =
-        |finding: &Finding| finding.severity <= Severity::Warning && !is_advice(&finding.id);
+    // `changes` reports each failed change once, as an event.
+    let is_news = |finding: &Finding| {
+        finding.is_worth_an_alert()
+            && ![Id::DeploymentFailed, Id::UpdateRolledBack].contains(&finding.id)
+    };
     for finding in findings(facts).into_iter().filter(is_news) {
         *counts.entry(finding.id.clone()).or_default() += 1;
-        let id = finding.id.clone();
+        let (id, is_starting) = (finding.id.clone(), finding.is_starting);
         let service = finding.object_ids().first().and_then(|id| tables.get_text::<Service>(id));
         let is_of_reboot = maintenance.is_of_reboot(&finding);
         let item = item(tables, finding);
@@ -65,7 +59,7 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
             check.failed_services.insert(service.id.clone());
         }
         match (id, service) {
-            (Id::ServiceReplicas, _) if item.object_ids.iter().all(is_starting) => {
+            (Id::ServiceReplicas, _) if is_starting || item.object_ids.is_empty() => {
                 check.expected.push(item);
             }
             (Id::ServiceUpdate, Some(service)) => changes.paused(item, service).add_to(&mut check),

@@ -1,12 +1,13 @@
-//! Metrics of sticky slots, leaving tasks, canaries, revisions and scheduled jobs. A service has a
-//! series only where it applies.
+//! Metrics of replicas, sticky slots, leaving tasks, canaries, revisions and scheduled jobs. A
+//! service has a series only where it applies.
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
-use skep_objects::{cron::is_scheduled, names};
+use skep_control::control::service_status;
+use skep_objects::{cron::is_scheduled, names, service::is_job};
 use skep_orchestrator::canary::CanaryUpdate;
 use skep_placement::waits_for_node;
 use skep_proto::{
@@ -34,6 +35,8 @@ pub fn register(registry: &mut Registry, tables: &Tables) {
             )
         }
     };
+    let desired = family("skep_service_desired_replicas", "Tasks that should run");
+    let running = family("skep_service_running_replicas", "Tasks that run");
     let waiting = family(
         "skep_service_sticky_waiting_tasks",
         "Tasks that wait for the node that has their data",
@@ -58,6 +61,11 @@ pub fn register(registry: &mut Registry, tables: &Tables) {
         }
     }
     for service in tables.all::<Service>() {
+        if !is_job(service) {
+            let status = service_status(tables, &service.id);
+            desired(service).set(status.desired_tasks.try_into().unwrap_or(i64::MAX));
+            running(service).set(status.running_tasks.try_into().unwrap_or(i64::MAX));
+        }
         if let Some(canary) = CanaryUpdate::of(tables, service).unreadable_as_absent() {
             step(service).set(i64::from(canary.record.step) + 1);
             awaits(service).set(awaits_promotion(service).into());

@@ -1,19 +1,22 @@
 //! `skep dashboard` with a real daemon, in a real browser.
 
+mod swarm;
+
 use std::{
     cell::RefCell,
     io::{BufRead as _, BufReader, Write as _},
     net::TcpListener,
     path::Path,
-    process::{Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use skep_testkit::{
     dashboard_process::Dashboard,
-    skepd_process::{Skepd, SkepdCluster, SkepdOptions},
+    skepd_process::{Skepd, SkepdOptions},
 };
 
+use self::swarm::Swarm;
 use crate::daemon::skepd::{Daemon, SKEP, programs};
 
 /// Time for a change to arrive, on a busy machine.
@@ -62,30 +65,24 @@ fn every_page_shows_a_thousand_workers() {
     check_with_workers("large.js", 1_000);
 }
 
+#[test]
+fn windows_keep_their_text_and_say_why_they_refuse() {
+    check_with_workers("forms.js", 2);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_tells_of_outages_and_recovers() {
-    let mut cluster = SkepdCluster::form(&programs().join("skepd"), 3).await.unwrap();
-    let own = (cluster.leader().await.unwrap() + 1) % 3;
-    let socket = cluster.managers[own].control();
-    let Some((dashboard, mut command)) = in_browser("outages.js", &socket) else { return };
-    let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let mut answers = script.stdin.take().unwrap();
-    for asked in BufReader::new(script.stdout.take().unwrap()).lines() {
-        let mut affected = own;
-        match asked.unwrap().as_str() {
-            "freeze the dashboard" => dashboard.freeze(),
-            "thaw the dashboard" => dashboard.thaw(),
-            "kill the daemon" => cluster.managers[own].kill(),
-            "restart the daemon" => cluster.managers[own].restart().await.unwrap(),
-            "kill the leader" => {
-                affected = cluster.leader().await.unwrap();
-                cluster.managers[affected].kill();
-            }
-            other => panic!("the script asks to {other}"),
-        }
-        writeln!(answers, "{}", cluster.managers[affected].name()).unwrap();
-    }
-    assert!(script.wait().unwrap().success());
+    Swarm::start().await.run("outages.js").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn managers_are_added_promoted_demoted_and_removed() {
+    Swarm::start().await.run("membership.js").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_commands_and_metrics_agree_in_random_states() {
+    Swarm::start().await.run("agreement.js").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,30 @@
+//! What a demotion means for the quorum.
+
+use skep_ctl_base::{connect::Connection, resolve::resolve_node};
+use skep_diagnosis::quorum::margin;
+use skep_proto::skep::GetRaftStatusRequest;
+
+/// Warns if several managers remain after these demotions, and none of them may fail. The demotion
+/// itself reports a node that is not found, and a quorum that would be lost.
+pub async fn warn_about_margin(connection: &Connection, nodes: &[String]) {
+    let mut leaving = Vec::new();
+    for given in nodes {
+        let node = resolve_node(connection, given).await.ok();
+        leaving.extend(node.and_then(|node| node.manager_status).map(|manager| manager.raft_id));
+    }
+    if leaving.is_empty() {
+        return;
+    }
+
+    let request = connection.request(GetRaftStatusRequest {});
+    let Ok(status) = connection.raft().get_raft_status(request).await else { return };
+    let mut remaining = status.into_inner().members;
+    remaining.retain(|member| !member.learner && !leaving.contains(&member.raft_id));
+    let working = remaining.iter().filter(|member| member.unreachable_seconds == 0).count();
+    if remaining.len() > 1 && margin(remaining.len(), working) == Some(0) {
+        eprintln!(
+            "Warning: {} managers remain, and none may fail afterwards; promote or add another one",
+            remaining.len()
+        );
+    }
+}

@@ -71,7 +71,8 @@ async function remove(page) {
 
 /** Each mark on the map is in its legend. @param {Page} page */
 async function topology(page) {
-  skep('raft', 'transfer', 'manager-2');
+  // The second transfer finds nothing to do.
+  for (let turn = 0; turn < 2; turn++) skep('raft', 'transfer', 'manager-2');
   skep('node', 'update', '--availability=drain', 'worker-1');
   // The map is a canvas, so the test notes what is written on it.
   await page.addInitScript(`{
@@ -83,7 +84,8 @@ async function topology(page) {
     };
   }`);
   await visit(page, '/topology');
-  for (const name of ['★ manager-2', '◆ manager-1', '○ worker-1', 'worker-2'])
+  // Managers without an engine are drained.
+  for (const name of ['★○ manager-2', '◆○ manager-1', '○ worker-1', 'worker-2'])
     await eventually(async () => assert.ok(await page.evaluate(`written.has('${name}')`), name));
   assert.match(await page.locator('.legend').innerText(), /★ leader\s+◆ manager\s+○ drained/);
 }

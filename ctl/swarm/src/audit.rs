@@ -86,7 +86,7 @@ impl Audit {
         found.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
         if !found.is_enabled {
             eprintln!(
-                "Warning: nothing is recorded until the swarm has a user; see 'skep user create --help'"
+                "Warning: changes are not recorded until the swarm has a user; see 'skep user create --help'"
             );
         } else if is_table && rows.len() == self.limit as usize {
             eprintln!("There may be older records; raise --limit, or set --until.");

@@ -14,21 +14,39 @@ mod summaries;
 
 use std::{collections::VecDeque, pin::Pin};
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, stream, stream::BoxStream};
 use skep_proto::swarmkit::{WatchMessage, WatchRequest, watch_server::Watch};
 use skep_store::{ResumeError, Store, Watcher};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 /// The Watch and Summaries services.
 #[derive(Clone)]
 pub struct WatchService {
     store: Store,
+    stop: CancellationToken,
 }
 
 impl WatchService {
     /// A service over this manager's store.
     pub fn new(store: Store) -> WatchService {
-        WatchService { store }
+        WatchService { store, stop: CancellationToken::new() }
+    }
+
+    /// Ends all streams with an error when the manager stops. Its store then gets no more changes,
+    /// although the daemon may run on as a worker.
+    #[must_use]
+    pub fn until(self, stop: CancellationToken) -> WatchService {
+        WatchService { stop, ..self }
+    }
+
+    fn until_stopped<T: Send + 'static>(
+        &self,
+        messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    ) -> BoxStream<'static, Result<T, Status>> {
+        let stopped = Status::unavailable("this manager is stopping; call another one");
+        let end = stream::once(async { Err(stopped) });
+        messages.take_until(self.stop.clone().cancelled_owned()).chain(end).boxed()
     }
 }
 
@@ -66,7 +84,7 @@ impl Watch for WatchService {
                 Err(status) => (Err(status), None),
             })
         });
-        Ok(Response::new(Box::pin(established.chain(messages))))
+        Ok(Response::new(self.until_stopped(established.chain(messages))))
     }
 }
 

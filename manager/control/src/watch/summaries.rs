@@ -36,7 +36,7 @@ impl Summaries for WatchService {
                 batches.next().await.map_err(|lagged| Status::aborted(lagged.to_string()))?;
             Ok(Some((message, batches)))
         });
-        Ok(Response::new(established.chain(messages).boxed()))
+        Ok(Response::new(self.until_stopped(established.chain(messages))))
     }
 }
 

@@ -87,7 +87,9 @@ impl RaftAdminService {
             "" => None,
             target => Some(find_member(&self.raft.status(), &self.store.view(), target)?),
         };
-        let leader = if self.stock_manager_leads().await {
+        let leader = if let Some(leader) = to.filter(|_| to == self.raft.status().leader) {
+            leader
+        } else if self.stock_manager_leads().await {
             self.raft.request_leadership(to).await?
         } else {
             self.raft.transfer(to).await?

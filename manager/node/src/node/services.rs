@@ -64,6 +64,7 @@ pub struct ManagerServices<'a> {
     pub former_members: Arc<FormerMembersService>,
     pub backups: Arc<BackupService>,
     pub history: skep_resource_usage::History,
+    pub stop: &'a tokio_util::sync::CancellationToken,
 }
 
 impl ManagerServices<'_> {
@@ -73,6 +74,7 @@ impl ManagerServices<'_> {
         let store = || self.context.store.clone();
         let group = || self.context.group.clone();
         let clock = || self.context.clock.clone();
+        let watch = || WatchService::new(store()).until(self.stop.clone());
 
         let (admin, health) = match listener {
             Listener::Remote => (self.admin.clone(), Health::remote()),
@@ -133,10 +135,10 @@ impl ManagerServices<'_> {
             .with(SessionsServer::new(leader.dispatcher.clone()))
             .with(ShutdownsServer::new(self.maintenance.clone()))
             .with(StatsServer::new(stats))
-            .with(SummariesServer::new(WatchService::new(store())))
+            .with(SummariesServer::new(watch()))
             .with(SwarmImagesServer::new(swarm_images))
             .with(UsersServer::new(users))
-            .with(WatchServer::new(WatchService::new(store())))
+            .with(WatchServer::new(watch()))
             .with(WorkloadsServer::new(WorkloadsService::new(store(), group(), clock())))
             .routes
             .prepare()

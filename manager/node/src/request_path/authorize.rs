@@ -82,9 +82,16 @@ where
             return inner.oneshot(request).boxed();
         }
 
-        // The creation of the first user is audited too.
+        // Before the swarm has users, only the creation of the first one is audited, and a key that
+        // a browser gets.
+        let path = request.uri().path();
+        let is_key_for_browser = READS_OF_KEYS.contains(&path)
+            && request.extensions().get::<Entrance>() == Some(&Entrance::Dashboard);
         let is_needed = |access: &Arc<Access>| {
-            !is_root || access.is_enabled() || request.uri().path().starts_with("/skep.v1.Users/")
+            !is_root
+                || access.is_enabled()
+                || path.starts_with("/skep.v1.Users/")
+                || is_key_for_browser
         };
         let refusal = match (Access::of(&self.daemon).filter(is_needed), route) {
             (Some(access), Some(route)) => {

@@ -280,6 +280,7 @@ impl Frontend {
             former_members: Arc::new(FormerMembersService::for_manager(raft.clone())),
             backups: Arc::new(BackupService::new(backups.clone())),
             history,
+            stop: &stop,
         };
         self.services.complete(offered.routes(Listener::Remote));
         let local = offered.routes(Listener::Local);

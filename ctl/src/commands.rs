@@ -5,7 +5,12 @@ use std::{path::PathBuf, time::Duration};
 use clap::{CommandFactory as _, Parser, Subcommand, builder::StyledStr};
 use skep_ctl_backup as backup;
 use skep_ctl_base::{
-    connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
+    connect::Connection,
+    errors::Failure,
+    output::Output,
+    remote,
+    session::Session,
+    target::{Choice, Target},
 };
 use skep_ctl_images as image;
 use skep_ctl_projects::{project, proxy, stack};
@@ -220,13 +225,23 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Info(info) => info.run(&target()?, timeout).await,
         Command::Version(version) => version.run(&target()?, timeout).await,
         Command::DockerContext(command) => docker_context::run(command, target()?.socket()?),
+        Command::Swarm(swarm::Command::Init(init)) if init.is_over_ssh() => {
+            init.run_over_ssh(timeout).await
+        }
+        Command::Swarm(swarm::Command::Upgrade(upgrade)) => upgrade.run(&target()?, timeout).await,
+        Command::Node(node::Command::Add(add)) => add.run(&target()?, timeout).await,
         Command::Takeover(command) => {
             takeover::run(command, target()?.socket_of_root()?, timeout).await
         }
         command => {
             let target = target()?;
-            // Any manager of a remote swarm could be the one that answers.
-            if command.is_about_state() {
+            // Any manager of a remote swarm could be the one that answers. An unlock over SSH names
+            // its machine, and can do no harm on another.
+            let is_unlock = matches!(
+                (&command, &target),
+                (Command::Swarm(swarm::Command::Unlock(_)), Target::Ssh(_))
+            );
+            if command.is_about_state() && !is_unlock {
                 target.socket()?;
             }
             let is_exec = matches!(command, Command::Exec(_) | Command::Run(_));

@@ -32,6 +32,7 @@ pub mod steps;
 mod swarm;
 mod write;
 
+pub use compare::has_run_once;
 pub use controller::{Controller, Now};
 pub use fingerprint::FINGERPRINT_LABEL;
 pub use maintain::{

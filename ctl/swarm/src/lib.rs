@@ -12,6 +12,7 @@ pub mod docker_context;
 pub mod doctor;
 pub mod events;
 pub mod info;
+pub mod machines;
 pub mod network;
 pub mod node;
 pub mod notify;

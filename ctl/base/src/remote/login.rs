@@ -93,6 +93,32 @@ fn make_current(name: &str, context: Context) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A context for an `ssh://` address that is not stored yet.
+pub struct SshLogin {
+    name: String,
+    url: String,
+}
+
+impl SshLogin {
+    /// Fails if the context cannot have this name. Without one, it is named after the host.
+    pub fn prepare(host: &SshHost, name: Option<String>) -> Result<SshLogin, Failure> {
+        let name = name.unwrap_or_else(|| host.host.clone());
+        check_name(&name)?;
+        if Contexts::read()?.contexts.get(&name).is_some_and(|known| !known.token.is_empty()) {
+            return Err(Failure::Usage(one_line(&format!(
+                "context {name} has a token, which would be lost; choose another --name"
+            ))));
+        }
+        Ok(SshLogin { name, url: host.url.clone() })
+    }
+
+    /// Makes it the current context, and returns its name.
+    pub fn store(self) -> Result<String, Failure> {
+        make_current(&self.name, Context { addresses: vec![self.url], ..Context::default() })?;
+        Ok(self.name)
+    }
+}
+
 impl Login {
     pub async fn run(self, limit: Duration) -> Result<(), Failure> {
         if let Some(host) = SshHost::parse(&self.managers)? {
@@ -153,15 +179,9 @@ impl Login {
         if self.provider.is_some() {
             return Err(Failure::Usage("ssh signs you in, so leave out --provider".into()));
         }
-        let name = self.name.unwrap_or_else(|| host.host.clone());
-        check_name(&name)?;
-        if Contexts::read()?.contexts.get(&name).is_some_and(|known| !known.token.is_empty()) {
-            return Err(Failure::Usage(one_line(&format!(
-                "context {name} has a token, which would be lost; choose another --name"
-            ))));
-        }
+        let login = SshLogin::prepare(&host, self.name)?;
         host.open("skep", limit).await?.status().await?;
-        make_current(&name, Context { addresses: vec![host.url], ..Context::default() })?;
+        let name = login.store()?;
         Output::stdout().line(format!("Connected through ssh. The current context is {name}."))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! `dial` connects to any of its managers, `contexts` remembers swarms, `login` adds one, and
 //! `commands` has `skep context`, `logout` and `whoami`. `ssh` reaches the control socket of one
-//! machine instead.
+//! machine instead, and `ssh_script` runs scripts there.
 
 pub mod commands;
 pub(crate) mod contexts;
@@ -11,6 +11,8 @@ mod dial;
 pub mod login;
 pub mod ssh;
 mod ssh_process;
+pub mod ssh_script;
+mod ssh_start;
 
 use std::{env, time::Duration};
 

@@ -1,32 +1,31 @@
 //! Reaches the control socket of another machine through the system's `ssh`.
 //!
 //! `ssh` runs `skep dial-stdio` there, which copies between its standard streams and the socket.
-//! The user's settings of SSH apply, and `ssh` prints its own questions and errors.
+//! A user who may not open that socket goes through `sudo`. The user's settings of SSH apply, and `ssh` prints its own questions and errors.
 
-use std::{io, os::unix::net::UnixStream as BlockingStream, path::Path, time::Duration};
+use std::{io, path::Path, time::Duration};
 
 use hyper_util::rt::TokioIo;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
-    net::UnixStream,
-};
+use tokio::{io::AsyncWriteExt as _, net::UnixStream};
 
-use super::ssh_process;
+use super::ssh_start::{self, StartError};
 use crate::{
     connect::{Connection, endpoint},
     errors::{Failure, one_line},
 };
 
 const SCHEME: &str = "ssh://";
-/// `dial-stdio` prints this when it is connected. A shell's profile may print other text before.
-const GREETING: &[u8] = b"skep dial-stdio 1\n";
-const TEXT_BEFORE_GREETING_BYTES_MAX: usize = 64 << 10;
+/// `dial-stdio` prints this when it is connected.
+const GREETING: &str = "skep dial-stdio 1\n";
+const DEFAULT_SOCKET: &str = "/run/skep/control.sock";
 /// Options that override the user's settings for the host.
-const OPTIONS: [&str; 4] = [
+const OPTIONS: [&str; 5] = [
     // A terminal would change the bytes.
     "-T",
     // By default, `ssh` waits for minutes for a machine that is down.
     "-oConnectTimeout=30",
+    // Nor would it notice a connection that has been cut.
+    "-oServerAliveInterval=20",
     // `ssh` refuses a command beside a configured one.
     "-oRemoteCommand=none",
     // The user's own session may have the forwarded ports already.
@@ -114,23 +113,37 @@ impl SshHost {
         Ok(Connection::new(channel.map_err(|error| unreachable(&error))?, timeout))
     }
 
-    /// Starts `ssh`, which ends when the stream is closed. There is no timeout, because a person
-    /// may have to type a password.
-    async fn dial(&self) -> io::Result<UnixStream> {
-        let (ours, theirs) = BlockingStream::pair()?;
-        let started = ssh_process::start(&self.arguments(), theirs.into());
-        started.map_err(|error| io::Error::other(format!("cannot run ssh: {error}")))?;
-        ours.set_nonblocking(true)?;
-        let mut stream = UnixStream::from_std(ours)?;
-        if !skip_greeting(&mut stream).await {
-            return Err(io::Error::other(
-                "check that ssh can sign in there, as root or a user who may use the control socket, and that the machine has Skep 0.7 or newer",
-            ));
-        }
-        Ok(stream)
+    /// Returns the address of another machine, for the same user and port.
+    pub fn with_host(&self, host: &str) -> Result<Option<SshHost>, Failure> {
+        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        SshHost::parse(&format!("{SCHEME}{user}{host}{port}"))
     }
 
-    fn arguments(&self) -> Vec<String> {
+    /// Returns the path of the control socket on that machine.
+    pub(super) fn socket(&self) -> &str {
+        self.socket.as_deref().unwrap_or(DEFAULT_SOCKET)
+    }
+
+    async fn dial(&self) -> io::Result<UnixStream> {
+        let started = ssh_start::start(self, self.dial_line(), GREETING).await;
+        started.map_err(|error| match error {
+            StartError::Failed(line) => {
+                io::Error::other(format!("{line}; check that Skep 0.7 or newer runs there"))
+            }
+            error => io::Error::other(error),
+        })
+    }
+
+    fn dial_line(&self) -> String {
+        let mut words = vec!["skep", "dial-stdio"];
+        words.extend(self.socket.iter().flat_map(|socket| ["--socket", socket]));
+        let socket = shlex::Quoter::new().allow_nul(true).quote(self.socket()).unwrap_or_default();
+        ssh_start::command_line(&format!("[ -e {socket} ] && [ ! -w {socket} ]"), &words)
+    }
+
+    /// Returns the arguments with which `ssh` passes this line to the user's shell there.
+    pub(super) fn arguments(&self, line: String) -> Vec<String> {
         let mut words = Vec::from(OPTIONS.map(str::to_owned));
         if let Some(user) = &self.user {
             words.extend(["-l".to_owned(), user.clone()]);
@@ -138,12 +151,7 @@ impl SshHost {
         if let Some(port) = self.port {
             words.extend(["-p".to_owned(), port.to_string()]);
         }
-        words.extend(["--", &self.host, "skep", "dial-stdio"].map(str::to_owned));
-        if let Some(socket) = &self.socket {
-            // A shell of the other machine reads these words.
-            let quoted = shlex::Quoter::new().allow_nul(true).quote(socket).unwrap_or_default();
-            words.extend(["--socket".to_owned(), quoted.into_owned()]);
-        }
+        words.extend(["--".to_owned(), self.host.clone(), line]);
         words
     }
 }
@@ -154,25 +162,13 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && !text.starts_with('-') && text.chars().all(is_allowed)
 }
 
-/// Reads up to the end of the greeting, and returns whether it came.
-async fn skip_greeting(stream: &mut (impl AsyncRead + Unpin)) -> bool {
-    let mut read = Vec::new();
-    while !read.ends_with(GREETING) {
-        match stream.read_u8().await {
-            Ok(byte) if read.len() < TEXT_BEFORE_GREETING_BYTES_MAX => read.push(byte),
-            _ => return false,
-        }
-    }
-    true
-}
-
 /// `skep dial-stdio`: the end of the connection on the machine of the daemon.
 pub async fn dial_stdio(socket: &Path) -> Result<(), Failure> {
     let unreachable = |source| Failure::unreachable(socket, source);
     let (mut replies, mut requests) =
         UnixStream::connect(socket).await.map_err(unreachable)?.into_split();
     let (mut input, mut output) = (tokio::io::stdin(), tokio::io::stdout());
-    output.write_all(GREETING).await.map_err(unreachable)?;
+    output.write_all(GREETING.as_bytes()).await.map_err(unreachable)?;
     output.flush().await.map_err(unreachable)?;
     // The client reports a connection that has ended, whichever side has ended it.
     tokio::select! {
@@ -189,12 +185,11 @@ mod tests {
     #[test]
     fn an_address_becomes_the_arguments_of_ssh() {
         for (address, expected) in [
-            ("ssh://host", "-- host skep dial-stdio"),
-            (" SSH://root@host:2222/\n", "-l root -p 2222 -- host skep dial-stdio"),
-            ("ssh://a@corp@[2001:db8::1]", "-l a@corp -- 2001:db8::1 skep dial-stdio"),
-            ("ssh://[::1]:22/a b;c", "-p 22 -- ::1 skep dial-stdio --socket '/a b;c'"),
+            ("ssh://host", "-- host true"),
+            (" SSH://root@host:2222/\n", "-l root -p 2222 -- host true"),
+            ("ssh://a@corp@[2001:db8::1]", "-l a@corp -- 2001:db8::1 true"),
         ] {
-            let arguments = SshHost::parse(address).unwrap().unwrap().arguments();
+            let arguments = SshHost::parse(address).unwrap().unwrap().arguments("true".into());
             assert_eq!(arguments[OPTIONS.len()..].join(" "), expected);
         }
         assert_eq!(SshHost::parse("manager-1:2377").unwrap(), None);
@@ -208,11 +203,13 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn text_of_a_shell_before_the_greeting_is_skipped() {
-        let mut stream = &b"Welcome\nskep dial-stdio 1\nrest"[..];
-        assert!(skip_greeting(&mut stream).await);
-        assert_eq!(stream, b"rest");
-        assert!(!skip_greeting(&mut &b"skep: not found\n"[..]).await);
+    #[test]
+    fn the_path_of_a_socket_stays_one_word() {
+        let line = SshHost::parse("ssh://[::1]:22/a b;c").unwrap().unwrap().dial_line();
+
+        let words = shlex::split(&line).unwrap();
+
+        assert_eq!(words[4..], ["skep", "dial-stdio", "--socket", "/a b;c"]);
+        assert!(words[2].contains("[ ! -w '/a b;c' ]"), "{line}");
     }
 }

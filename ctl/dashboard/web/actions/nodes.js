@@ -131,7 +131,8 @@ export function addMachineActions() {
     {
       name: 'Add a machine',
       title: 'Add a machine',
-      note: `Install Docker and Skep on it, and run the join command there as root. Between all machines, open the ports
+      note: `From a laptop, 'skep node add ssh://USER@HOST' installs and joins it. By hand, install Docker and Skep on it, press
+        the button below, and run the 'skep swarm join' that then appears there as root. Between all machines, open the ports
         2377/tcp, 7946/tcp, 7946/udp and 4789/udp, and IP protocol 50 for encrypted networks. Whoever has the command can join,
         so the audit log records that you have seen it.`,
       fields: [

@@ -29,6 +29,7 @@ use skep_ctl_base::{
 };
 use skep_deployer::{
     convergence::{Convergence, Stability},
+    has_run_once,
     steps::NOT_IN_ROLLBACKS,
 };
 use skep_input::duration::duration;
@@ -54,12 +55,15 @@ pub struct WaitOptions {
     /// Timeout for convergence; exit code 3 on timeout
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "detach")]
     wait: Option<Duration>,
+    /// Whether a task that exits with code 0, and is not restarted, is a success.
+    #[arg(skip)]
+    pub accepts_completion: bool,
 }
 
 impl WaitOptions {
     /// Creates the options for a command that has no `--detach`.
     pub fn attached(wait: Option<Duration>, quiet: bool) -> WaitOptions {
-        WaitOptions { detach: None, quiet, wait }
+        WaitOptions { detach: None, quiet, wait, accepts_completion: false }
     }
 
     /// Starts a wait with these options.
@@ -145,6 +149,15 @@ impl WaitOptions {
             match (&progress.convergence, stability.left(&progress.convergence, now)) {
                 (Convergence::Failed(why), _) if watcher.service().is_none() => {
                     return Err(Failure::Rollout(format!("service {name}: {why}")));
+                }
+                (Convergence::Stuck(_), _)
+                    if self.accepts_completion
+                        && service
+                            .spec
+                            .as_ref()
+                            .is_some_and(|spec| has_run_once(spec, &progress)) =>
+                {
+                    return Ok(Progress::Done(()));
                 }
                 (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
                     display.show(&progress, None, now);

@@ -97,7 +97,9 @@ impl Restart {
 }
 
 impl Options {
-    async fn run(self, mut session: Session, verb: Verb) -> Result<(), Failure> {
+    async fn run(mut self, mut session: Session, verb: Verb) -> Result<(), Failure> {
+        // A project may have a service that runs once, as in `skep up`.
+        self.wait.accepts_completion = true;
         let Chosen { stack, mut services, is_named } =
             self.choice.find(&session.connection).await?;
         let deployed = last_deployed(&session.connection, &stack).await?;

@@ -130,7 +130,10 @@ fn point_to_causes(stack: &str, services: &[Service], all: &ListServiceHealthRes
         } else if let Some(warning) = warning(&health.verdict) {
             has_warning = true;
             format!("has a warning: {warning}")
-        } else if health.running_tasks < health.desired_tasks && !is_job(service) {
+        } else if health.running_tasks < health.desired_tasks
+            && health.level() != Level::Idle
+            && !is_job(service)
+        {
             "lacks tasks".to_owned()
         } else {
             continue;

@@ -30,6 +30,7 @@ pub enum Command {
     #[command(alias = "list")]
     Ls(list::List),
     Inspect(Inspect),
+    Add(crate::machines::Add),
     Ps(tasks::Tasks),
     Drain(drain::Drain),
     Activate(drain::Activate),
@@ -75,6 +76,8 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
         Command::Ls(list) => list.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
+        // It opens its connections itself.
+        Command::Add(_) => Ok(()),
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Drain(drain) => drain.run(session).await,
         Command::Activate(activate) => activate.run(session).await,

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, input::wire_duration, output::Output, session::Session,
+};
 use skep_input::trimmed;
-use skep_proto::skep::InitRequest;
+use skep_proto::skep::{GetStatusResponse, InitRequest, InitResponse};
 use zeroize::Zeroizing;
 
 use super::{Availability, membership, unlock_key};
+use crate::machines::InitOverSsh;
 
 /// Engines leave room for an IPv4 header around overlay packets. That of IPv6 is 20 bytes longer.
 const IPV6_MTU: &str = "between IPv6 addresses, overlay networks lose large packets unless their \
@@ -15,8 +18,12 @@ const IPV6_MTU: &str = "between IPv6 addresses, overlay networks lose large pack
     number, which is 1480 on Ethernet";
 
 /// Initialize a swarm
+///
+/// With an ssh:// address, first examines that machine and installs Skep there. It then becomes the
+/// current context. After an interruption, run the command again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
+  skep swarm init ssh://root@192.0.2.1 --release target/packages
   skep swarm init --advertise-addr 192.168.1.10
   skep swarm init --autolock --default-addr-pool 10.20.0.0/16")]
 pub struct Init {
@@ -61,21 +68,66 @@ pub struct Init {
     /// Allow stock SwarmKit managers as members, with slower failover
     #[arg(long, help_heading = "Swarm settings")]
     swarmkit_compatible_raft: bool,
+    #[command(flatten)]
+    over_ssh: InitOverSsh,
 }
 
 impl Init {
+    /// Returns whether the command names another machine.
+    pub fn is_over_ssh(&self) -> bool {
+        self.over_ssh.machine.is_some()
+    }
+
+    /// Sets the machine up that the command names. No token is printed, since `node add` needs none.
+    pub async fn run_over_ssh(self, timeout: Duration) -> Result<(), Failure> {
+        let initialize = async |daemon: &Connection| {
+            let key = Zeroizing::new(self.initialize(daemon).await?.0.unlock_key);
+            if key.is_empty() {
+                Ok(())
+            } else {
+                unlock_key::print_instructions(&mut Output::stdout(), &key)
+            }
+        };
+        self.over_ssh.run(timeout, initialize).await
+    }
+
     /// Initializes the swarm and prints how to join it.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
+        let (reply, status) = self.initialize(connection).await?;
+        let unlock_key = Zeroizing::new(reply.unlock_key);
+
+        output.line(format!(
+            "Swarm initialized: current node ({}) is now a manager.\n\n\
+             To add a worker, run one of these commands on its machine, for skepd or for a Docker Engine:\n\n    \
+             skep swarm join --token {token} {addr}\n    \
+             docker swarm join --token {token} {addr}\n\n\
+             To add a manager, run 'skep swarm join-token manager' and follow the instructions.",
+            skep_client::machines::own_id(&status),
+            token = reply.worker_join_token,
+            addr = status.advertise_addr,
+        ))?;
+        if !unlock_key.is_empty() {
+            output.line("")?;
+            unlock_key::print_instructions(output, &unlock_key)?;
+        }
+        Ok(())
+    }
+
+    /// Initializes the swarm, and prints the warnings about this node.
+    async fn initialize(
+        &self,
+        connection: &Connection,
+    ) -> Result<(InitResponse, GetStatusResponse), Failure> {
         let has_data_path_addr = self.data_path_addr.is_some();
         let mut request = InitRequest {
-            advertise_addr: self.advertise_addr.unwrap_or_default(),
-            listen_addr: self.listen_addr.unwrap_or_default(),
+            advertise_addr: self.advertise_addr.clone().unwrap_or_default(),
+            listen_addr: self.listen_addr.clone().unwrap_or_default(),
             force_new_cluster: self.force_new_cluster,
             autolock: self.autolock,
-            data_path_addr: self.data_path_addr.unwrap_or_default(),
+            data_path_addr: self.data_path_addr.clone().unwrap_or_default(),
             availability: self.availability.map(|a| a.word().to_owned()).unwrap_or_default(),
-            default_address_pool: self.default_addr_pool,
+            default_address_pool: self.default_addr_pool.clone(),
             subnet_size: self.default_addr_pool_mask_length.unwrap_or_default(),
             data_path_port: self.data_path_port.unwrap_or_default(),
             node_cert_expiry: self.cert_expiry.map(wire_duration),
@@ -94,7 +146,6 @@ impl Init {
         }
         let reply = connection.daemon().init(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("initialize the swarm"))?.into_inner();
-        let unlock_key = Zeroizing::new(reply.unlock_key);
 
         let status = connection.status().await?;
         membership::warn_about_engine(&status);
@@ -103,21 +154,6 @@ impl Init {
         if is_ipv6 && !has_data_path_addr && !status.engine_socket.is_empty() {
             eprintln!("Warning: {IPV6_MTU}");
         }
-
-        output.line(format!(
-            "Swarm initialized: current node ({}) is now a manager.\n\n\
-             To add a worker, run one of these commands on its machine, for skepd or for a Docker Engine:\n\n    \
-             skep swarm join --token {token} {addr}\n    \
-             docker swarm join --token {token} {addr}\n\n\
-             To add a manager, run 'skep swarm join-token manager' and follow the instructions.",
-            skep_client::machines::own_id(&status),
-            token = reply.worker_join_token,
-            addr = status.advertise_addr,
-        ))?;
-        if !unlock_key.is_empty() {
-            output.line("")?;
-            unlock_key::print_instructions(output, &unlock_key)?;
-        }
-        Ok(())
+        Ok((reply, status))
     }
 }

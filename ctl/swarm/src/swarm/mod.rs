@@ -6,10 +6,10 @@ mod inspect;
 mod join;
 mod join_token;
 mod leave;
-mod membership;
+pub(crate) mod membership;
 mod set_address;
 mod unlock;
-mod unlock_key;
+pub(crate) mod unlock_key;
 mod update;
 
 use clap::{Subcommand, ValueEnum};
@@ -26,6 +26,7 @@ pub enum Command {
     Unlock(unlock::Unlock),
     UnlockKey(unlock_key::UnlockKey),
     Update(update::Update),
+    Upgrade(crate::machines::Upgrade),
     Ca(ca::Ca),
     Inspect(inspect::Inspect),
 }
@@ -63,6 +64,8 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Unlock(unlock) => unlock.run(session).await,
         Command::UnlockKey(unlock_key) => unlock_key.run(session).await,
         Command::Update(update) => update.run(session).await,
+        // It opens its connections itself.
+        Command::Upgrade(_) => Ok(()),
         Command::Ca(ca) => ca.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
     }

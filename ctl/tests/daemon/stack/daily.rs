@@ -50,6 +50,17 @@ fn services_are_stopped_started_and_restarted_in_the_order_of_their_dependencies
 }
 
 #[test]
+fn a_service_that_runs_once_and_succeeds_does_not_fail_start() {
+    let daemon = Daemon::with_workers(1);
+    daemon.write("compose.yaml", "name: shop\nservices: {once: {image: 'sim:job', restart: 'no'}}");
+    succeeds(&daemon, "skep up -q && skep stop -q");
+
+    assert_eq!(succeeds(&daemon, "skep start -q"), "once\n");
+
+    assert!(!text(&daemon.run("skep ps")).contains("lacks tasks"));
+}
+
+#[test]
 fn start_runs_a_service_whose_task_has_ended_and_leaves_running_ones_alone() {
     let daemon = Daemon::with_workers(1);
     daemon.write(

@@ -15,7 +15,7 @@ const PAYLOAD: &str = "rows-of-customers";
 const PASSWORD: &str = "swordfish";
 /// The name of a file that one machine fetches from the other's port, as any visitor does.
 const PUBLIC_FILE: &str = "robots.txt";
-const TRAEFIK: &str = "127.0.0.1:1/traefik";
+pub const TRAEFIK: &str = "127.0.0.1:1/traefik";
 const SITE: &str = "-k --resolve shop.example.org:443:203.0.113.1 https://shop.example.org";
 
 #[test]
@@ -41,7 +41,8 @@ fn no_payload_is_readable_between_public_addresses() {
     one.wait_for(NODES, "one:Ready:Leader two:Ready:");
 
     lab.step("proxy and project");
-    enable_proxy(&one);
+    import_traefik(&one);
+    one.run(&format!("SKEP_RESOLVE_IMAGE=never skep proxy enable --quiet --image {TRAEFIK}"));
     deploy(&one);
 
     lab.step("capture");
@@ -60,13 +61,12 @@ fn no_payload_is_readable_between_public_addresses() {
 }
 
 /// The image takes the program from the proxy's folder, which saves a large import.
-fn enable_proxy(guest: &Guest) {
+pub fn import_traefik(guest: &Guest) {
     let program = traefik(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients")).unwrap();
     guest.upload(&program, "traefik");
     guest.run(&format!(
         "chmod +x traefik; mv traefik /var/lib/skep/proxy/
-         tar -C /opt/image -c bin | docker import -c 'ENTRYPOINT [\"/etc/traefik/skep/traefik\"]' - {TRAEFIK}
-         SKEP_RESOLVE_IMAGE=never skep proxy enable --quiet --image {TRAEFIK}"
+         tar -C /opt/image -c bin | docker import -c 'ENTRYPOINT [\"/etc/traefik/skep/traefik\"]' - {TRAEFIK}"
     ));
 }
 

@@ -4,7 +4,8 @@
 use std::{
     cell::Cell,
     env,
-    fs::{self, File},
+    fs::{self, File, Permissions},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
     thread,
@@ -28,6 +29,18 @@ const GATEWAY: &str = "192.0.2.254";
 /// Kernel options. With random addresses, QEMU translates a program again each time it starts.
 const FAST_EMULATION: &str =
     "norandmaps mitigations=off init_on_alloc=0 audit=0 cryptomgr.notests no_timer_check quiet";
+const SSH_OPTIONS: [&str; 9] = [
+    "-oBatchMode=yes",
+    "-oConnectTimeout=60",
+    "-oServerAliveInterval=30",
+    "-oKexAlgorithms=curve25519-sha256",
+    "-oLogLevel=error",
+    "-oStrictHostKeyChecking=no",
+    "-oUserKnownHostsFile=/dev/null",
+    // A new connection costs an emulated machine seconds.
+    "-oControlMaster=auto",
+    "-oControlPersist=yes",
+];
 const BUILD_IMAGE: &str = include_str!("scripts/build-image.sh");
 
 /// The network of a test. Dropping it ends its guests, and so does the end of this process.
@@ -99,6 +112,25 @@ impl Lab {
         shell("kill -INT $(cat pid)").unwrap();
         until_blocking("tcpdump ends", CONDITION_TIMEOUT, || shell("grep captured log")).unwrap();
         fs::read(folder.path().join("packets")).unwrap()
+    }
+
+    /// Returns a shell that takes a script, and whose `ssh` reaches the guests. It has `folder` for
+    /// its settings, and finds the programs in `programs`.
+    pub fn laptop(&self, folder: &Path, programs: &Path) -> Command {
+        let (own, key) = (self.sockets.path(), self.cache.join("key"));
+        let ssh = format!(
+            "#!/bin/sh\nexec /usr/bin/ssh -F none -i {} {} -S {}/%r@%h \"$@\"\n",
+            key.display(),
+            SSH_OPTIONS.join(" "),
+            own.display()
+        );
+        fs::write(own.join("ssh"), ssh).unwrap();
+        fs::set_permissions(own.join("ssh"), Permissions::from_mode(0o755)).unwrap();
+
+        let mut shell = self.host.command("sh");
+        shell.arg("-ec").current_dir(folder).env("XDG_CONFIG_HOME", folder).env("no_proxy", "*");
+        shell.env("PATH", format!("{}:{}:/usr/bin:/bin", own.display(), programs.display()));
+        shell
     }
 
     /// Prints the progress.
@@ -203,18 +235,8 @@ impl Guest<'_> {
             "none",
             "-i",
         ]);
-        ssh.arg(self.lab.cache.join("key")).args([
-            "-oBatchMode=yes",
-            "-oConnectTimeout=60",
-            "-oServerAliveInterval=30",
-            "-oKexAlgorithms=curve25519-sha256",
-            "-oLogLevel=error",
-            "-oStrictHostKeyChecking=no",
-            "-oUserKnownHostsFile=/dev/null",
-        ]);
-        // A new connection costs an emulated machine seconds.
-        ssh.args(["-oControlMaster=auto", "-oControlPersist=yes", "-S"])
-            .arg(self.lab.sockets.path().join(self.name));
+        ssh.arg(self.lab.cache.join("key")).args(SSH_OPTIONS);
+        ssh.arg("-S").arg(self.lab.sockets.path().join(self.name));
         ssh.arg(format!("root@{}", self.addr));
         ssh
     }

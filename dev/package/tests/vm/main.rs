@@ -4,13 +4,18 @@
 mod application;
 mod encryption;
 mod guest;
+mod over_ssh;
 mod reboots;
 #[path = "../support/mod.rs"]
 mod support;
 mod takeover;
 mod upgrade;
 
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use skep_testkit::{command::run, requirements::missing};
 
@@ -42,18 +47,27 @@ fn check_requirements() {
 /// Waits for a new guest, and gives it the container image.
 fn prepare(guest: &Guest) {
     guest.wait_for_boot();
+    import_image(guest);
+}
+
+fn import_image(guest: &Guest) {
     guest.run("tar -C /opt/image -c . | docker import - 127.0.0.1:1/test");
 }
 
 /// Gives a guest this version as `skep.deb`, and the release of a commit as `released.deb`.
 fn upload_packages(guest: &Guest, commit: &str) {
+    let (folder, [package]) = packages(["deb"]);
+    guest.upload(&package, "skep.deb");
+    guest.upload(&released_package(folder.path(), commit), "released.deb");
+}
+
+/// Builds the Debian package of a release in this folder.
+fn released_package(folder: &Path, commit: &str) -> PathBuf {
     let releases = env::var_os("SKEP_TEST_RELEASED")
         .expect("set SKEP_TEST_RELEASED; see docs/contributing/testing.md");
     let release = fs::canonicalize(releases).unwrap().join(commit);
-    let (folder, [package]) = packages(["deb"]);
     let script = Path::new(SOURCES).join("scripts/released-package.sh");
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    run(Command::new("sh").current_dir(&folder).args([script, repository, release])).unwrap();
-    guest.upload(&package, "skep.deb");
-    guest.upload(&folder.path().join("released.deb"), "released.deb");
+    run(Command::new("sh").current_dir(folder).args([script, repository, release])).unwrap();
+    folder.join("released.deb")
 }

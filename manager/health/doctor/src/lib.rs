@@ -182,7 +182,10 @@ fn mark_as_last_known(finding: &mut Finding) {
     if finding.severity == Severity::Fine && [Id::Nodes, Id::ServiceReplicas].contains(&finding.id)
     {
         finding.severity = Severity::Unchecked;
-        finding.title = title!("only the last known state is available");
+        finding.title = match finding.id {
+            Id::Nodes => title!("the state of the nodes may be out of date"),
+            _ => title!("the state of the services may be out of date"),
+        };
         finding.detail = format!("when the swarm last had a leader: {}", finding.detail);
     }
 }

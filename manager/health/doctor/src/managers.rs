@@ -126,6 +126,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
                 "{of}, and {margin} more may fail: an even number of managers is no safer than one fewer"
             );
             too_few(Id::EvenManagers, title!("the number of managers is even"), &what)
+                .advice(Risk::None, "Demote one manager, or add one.")
         }
         (margin, _) => Finding::fine(Id::QuorumMargin, format!("{of}, and {margin} more may fail")),
     }]

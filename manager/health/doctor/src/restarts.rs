@@ -8,7 +8,7 @@ use std::{
 use skep_diagnosis::{Finding, Id, Risk, finding::counted, title};
 use skep_objects::{
     names,
-    service::is_job,
+    one_off::purpose_of_service,
     slot_failures::{FAILURES_MAX, failure_times, keeps_failing},
     task::{created_at, is_alive, state},
     task_end::{elapsed, has_crashed, status_time},
@@ -100,13 +100,14 @@ pub fn repeated_failures<'t>(
     failures(tables, service, now).filter(|failures| failures.is_repeated)
 }
 
-/// Returns the failures of a service that has just had one or two. Retries are normal for a job.
+/// Returns the failures of a service that has just had one or two. The command that has started a
+/// one-off job reports its failures.
 pub fn first_failure<'t>(
     tables: &'t Tables,
     service: &Service,
     now: SystemTime,
 ) -> Option<Failures<'t>> {
-    if is_job(service) {
+    if purpose_of_service(service).is_some() {
         return None;
     }
     failures(tables, service, now).filter(|failures| failures.recent > 0 && !failures.is_repeated)

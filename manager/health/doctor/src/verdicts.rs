@@ -175,7 +175,7 @@ pub fn stopped_services(facts: &Facts<'_>) -> Vec<Finding> {
 
     texts.sort();
     let what = format!("these services are stopped: {}", shortened(&texts));
-    let advice = "If that is not intended, start or scale them.";
+    let advice = "If that is not intended, start or scale them. One that is meant to end should have the mode replicated-job.";
     let finding =
         Finding::new(Id::ServiceStopped, Severity::Note, title!("no task is meant to run"), what);
     vec![finding.advice(Risk::None, advice).objects(stopped)]

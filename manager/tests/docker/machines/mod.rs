@@ -23,6 +23,7 @@ mod membership;
 mod new_address;
 pub mod new_swarm;
 mod one_offs;
+mod over_ssh;
 mod overlays;
 pub mod pairs;
 mod plugins;

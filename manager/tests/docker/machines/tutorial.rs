@@ -11,6 +11,7 @@ use skep_testkit::{
 use super::{
     https::lab::{Lab, TRAEFIK},
     machine::{IMAGE, Machine, eventually},
+    over_ssh,
     volumes::{
         host_paths,
         repository::{
@@ -26,11 +27,13 @@ const WEB_IMAGE: &str = "127.0.0.1:1/whoami";
 const REPEATED: [&str; 4] = ["curl ", " ls", "psql ", "doctor"];
 
 /// The page with the names and addresses of the lab.
-fn adapted(lab: &Lab, storage: &Minio, receiver_url: &str) -> String {
+fn adapted(lab: &Lab, storage: &Minio, receiver_url: &str, release: &str) -> String {
     let psql = format!("{}/psql {LOGIN} -d postgres", postgres_programs(&lab.machines[0]));
     let binds = String::from_iter(host_paths().map(|path| format!(" bind={path}:ro")));
     let mut page = PAGE
         .replace("--email you@example.org", &format!("--image {TRAEFIK} {}", lab.account()))
+        .replace("target/packages", release)
+        .replace("run on laptop", "run on node-1")
         .replace("curl -s", "curl --cacert root.pem -s")
         .replace("psql -U postgres", &psql)
         .replace("stack allow shop", &format!("stack allow shop{binds}"))
@@ -74,7 +77,6 @@ fn start_receiver(machine: &Machine) -> String {
 }
 
 /// The commands of the page in order, with the variables that they have exported.
-#[derive(Default)]
 struct Reader {
     exports: String,
     token: String,
@@ -110,7 +112,7 @@ impl Reader {
         };
 
         println!("$ {command}\n{printed}");
-        if command.contains("join-token") || command.contains("user token") {
+        if command.contains("user token") {
             self.token = printed.lines().find(|line| !line.contains(' ')).unwrap().to_owned();
         }
     }
@@ -123,13 +125,17 @@ pub async fn the_tutorial_works() {
     let Some(lab) = Lab::start(3).await else { return };
     let machines = &lab.machines;
     let storage = start_storage(&machines[0]);
-    let page = adapted(&lab, &storage, &start_receiver(&machines[0]));
+    let Some(ssh) = over_ssh::lab::Lab::new(machines) else { return };
+    let release = format!("{}/new", ssh.folder());
+    let page = adapted(&lab, &storage, &start_receiver(&machines[0]), &release);
     write_project(&machines[0], &storage);
     for machine in machines {
+        // The lab's daemons run already, with its CA.
+        machine.sh(&format!("tar -C / --no-overwrite-dir -xzf {release}/*.tar.gz"));
         machine
             .sh(&format!("for tag in v1.10 v1.11; do docker tag {IMAGE} {WEB_IMAGE}:$tag; done"));
     }
-    let mut reader = Reader::default();
+    let mut reader = Reader { exports: ssh.laptop_variables(), token: String::new() };
     for block in page.split("```").filter(|block| block.starts_with("console run on")) {
         let mark = block.lines().next().unwrap();
         for machine in machines.iter().filter(|machine| mark.contains(machine.host().name())) {

@@ -4,7 +4,7 @@ set -eu
 
 packages=systemd-sysv,dbus,udev,kmod,docker.io,docker-cli,iproute2,iptables,busybox-static,curl,sudo
 packages=$packages,openssh-server,openssh-client,initramfs-tools,linux-image-cloud-amd64
-packages=$packages,docker-buildx,docker-compose,restic
+packages=$packages,docker-buildx,docker-compose,restic,apt-utils
 if [ "$(cat packages 2> /dev/null)" != "$packages" ]; then
     # shellcheck disable=SC2016 # apt expands it.
     mirror=${SKEP_TEST_DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)}
@@ -12,6 +12,11 @@ if [ "$(cat packages 2> /dev/null)" != "$packages" ]; then
     rm -rf packages root root.new
     # Its mounts end with it, also if it is interrupted.
     unshare --mount debootstrap --variant=minbase --include="$packages" trixie root.new "$mirror"
+    # A guest that removes Docker can install it again from here.
+    mkdir root.new/opt/packages
+    mv root.new/var/cache/apt/archives/docker*.deb root.new/opt/packages/
+    chroot root.new sh -c 'cd /opt/packages && apt-ftparchive packages . > Packages'
+    echo 'deb [trusted=yes] file:/opt/packages ./' > root.new/etc/apt/sources.list
     mv root.new root
     echo "$packages" > packages
 fi
@@ -21,7 +26,7 @@ install -D -m 0600 key.pub root/root/.ssh/authorized_keys
 install -m 0600 key root/root/.ssh/id_ed25519
 echo 'StrictHostKeyChecking no' > root/root/.ssh/config
 echo 'nameserver 127.0.0.1' > root/etc/resolv.conf
-echo '127.0.0.1 localhost one two' > root/etc/hosts
+echo '127.0.0.1 localhost one two three' > root/etc/hosts
 rm -f root/etc/hostname root/var/cache/apt/archives/*.deb
 # The address comes from ip= on the kernel's command line.
 chroot root systemctl enable systemd-networkd systemd-network-generator

@@ -79,7 +79,7 @@ async fn a_stack_is_not_green_while_one_of_its_services_is_stopped() {
 }
 
 #[tokio::test]
-async fn a_job_is_fine_unless_its_task_finds_no_node() {
+async fn a_job_is_fine_unless_its_task_finds_no_node_or_has_failed() {
     let mut job = service("web", 1);
     let job_iteration = Some(Version::default());
     job.job_status = Some(JobStatus { job_iteration, ..Default::default() });
@@ -101,6 +101,13 @@ async fn a_job_is_fine_unless_its_task_finds_no_node() {
         };
         assert_eq!(Swarm::new(job.clone(), vec![task]).await.summary(), expected);
     }
+
+    let retried = [ended(35, 15, TaskState::Failed), started(10)];
+    let swarm = Swarm::new(job, retried.map(|task| Task { job_iteration, ..task }).into()).await;
+    assert_eq!(
+        swarm.summary(),
+        "Warning a task has just failed | Warning a task has just failed | task-failed"
+    );
 }
 
 /// The service web, after an update whose task has crashed and a rollback.

@@ -30,6 +30,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
         "skep_backup_",
         "skep_daemon_",
         "skep_dispatcher_",
+        "skep_finding",
         "skep_log_",
         "skep_raft_",
         "skep_root_",
@@ -56,7 +57,8 @@ fn family(name: &str) -> &str {
 fn documented_metrics() -> BTreeSet<String> {
     let page = document("docs/reference/metrics.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
-    rows.map(|(name, _)| name.to_owned()).collect()
+    // The other names are those of labels.
+    rows.filter(|(name, _)| name.contains('_')).map(|(name, _)| name.to_owned()).collect()
 }
 
 #[test]
@@ -114,6 +116,7 @@ async fn every_served_metric_is_documented() {
     // written.
     let code = concat!(
         include_str!("../node/src/metrics.rs"),
+        include_str!("../health/doctor/src/metrics.rs"),
         include_str!("../rpc/workloads/src/workloads/metrics.rs"),
         include_str!("../rpc/node-calls/src/usage/metrics.rs"),
         include_str!("../rpc/workloads/src/https/metrics.rs"),

@@ -1,7 +1,8 @@
 //! The commands and options that pages may use. What is not in the table is refused.
 //!
 //! None prints the data of a secret, or a key other than a token that an administrator asks for.
-//! Files are those that the page sends, and no value comes from a variable of this process: `skep-ctl-base` ensures both for captured commands.
+//! Files are those that the page sends, and no value comes from a variable of this process:
+//! `skep-ctl-base` ensures both for captured commands.
 
 /// Words of a command, and bytes of all of them.
 const WORDS_MAX: usize = 1000;

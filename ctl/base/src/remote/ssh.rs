@@ -1,7 +1,8 @@
 //! Reaches the control socket of another machine through the system's `ssh`.
 //!
 //! `ssh` runs `skep dial-stdio` there, which copies between its standard streams and the socket.
-//! A user who may not open that socket goes through `sudo`. The user's settings of SSH apply, and `ssh` prints its own questions and errors.
+//! A user who may not open that socket goes through `sudo`. The user's settings of SSH apply, and
+//! `ssh` prints its own questions and errors.
 
 use std::{io, path::Path, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Starts a command on another machine, through `sudo` if it needs that, and waits for its greeting.
+//! Starts a command on another machine, through `sudo` if it needs that, and waits for its
+//! greeting.
 //!
 //! `sudo -S` reads the password from the command's standard input, so no terminal is needed there.
 //! Nothing else is sent before the greeting, so `sudo` cannot take data for a password.

@@ -25,8 +25,8 @@ const SEND_KEPT_RELEASE: &str = "tar -C /var/cache/skep/release -cf - .";
 
 /// Install Skep on a machine over SSH, and let it join the swarm
 ///
-/// First lists all that stands in the way, and then changes nothing. Ends when the node is ready and
-/// overlay traffic has passed. After an interruption, run it again.
+/// First lists all that stands in the way, and then changes nothing. Ends when the node is ready
+/// and overlay traffic has passed. After an interruption, run it again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep node add ssh://root@192.0.2.2 --manager
@@ -140,8 +140,8 @@ impl Add {
         ))
     }
 
-    /// Returns whether the machine is in no swarm yet. Fails if it is in another one, or has another
-    /// role.
+    /// Returns whether the machine is in no swarm yet. Fails if it is in another one, or has
+    /// another role.
     fn is_new(&self, swarm: &Swarm<'_>, machine: &Machine) -> Result<bool, Failure> {
         let obstacle = match machine.membership() {
             Ok(None) => return Ok(true),
@@ -154,7 +154,7 @@ impl Add {
                 format!("it is a {role} of this swarm; run 'skep node {verb} {}'", status.hostname)
             }
             Ok(Some(_)) => return Ok(false),
-            Err(why) => why,
+            Err(why) => why.to_string(),
         };
         refuse(&machine.named([obstacle])).map(|()| false)
     }

@@ -84,7 +84,7 @@ fn check(machine: &Machine, release: Option<&Release>) -> Result<bool, Failure> 
             found.extend(machine.obstacle_to_release(release));
             found
         }
-        Err(why) => vec![why],
+        Err(why) => vec![why.to_string()],
     };
     refuse(&machine.named(found)).map(|()| true)
 }

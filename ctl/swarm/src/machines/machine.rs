@@ -14,6 +14,7 @@ use skep_ctl_base::{
         ssh_script::{Script, ScriptError, StartError},
     },
 };
+use skep_input::InvalidValue;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 
 use super::{facts::Facts, release::Release};
@@ -102,27 +103,28 @@ impl Machine {
 
     /// Returns the status of its daemon if that is in a swarm, and `None` if it is in none. The
     /// error is the obstacle that neither is known.
-    pub fn membership(&self) -> Result<Option<&GetStatusResponse>, String> {
-        match &self.daemon {
-            None => Ok(None),
-            Some(Err(failure)) => Err(format!(
+    pub fn membership(&self) -> Result<Option<&GetStatusResponse>, InvalidValue> {
+        let obstacle = match &self.daemon {
+            None => return Ok(None),
+            Some(Err(failure)) => format!(
                 "skepd is installed, but does not answer; run 'systemctl start skepd' there ({failure})"
-            )),
+            ),
             Some(Ok(status)) => match status.state() {
-                DaemonState::Inactive => Ok(None),
-                DaemonState::Active => Ok(Some(status)),
+                DaemonState::Inactive => return Ok(None),
+                DaemonState::Active => return Ok(Some(status)),
                 DaemonState::Pending => {
-                    Err("its skepd is joining a swarm; try again in a minute".into())
+                    "its skepd is joining a swarm; try again in a minute".into()
                 }
-                DaemonState::Locked => Err(format!(
-                    "its skepd is locked; run 'skep --address {} swarm unlock'",
-                    self.host.url
-                )),
-                _ => {
-                    Err(format!("its skepd has stopped: {}; see 'skep status' there", status.error))
+                DaemonState::Locked => {
+                    format!(
+                        "its skepd is locked; run 'skep --address {} swarm unlock'",
+                        self.host.url
+                    )
                 }
+                _ => format!("its skepd has stopped: {}; see 'skep status' there", status.error),
             },
-        }
+        };
+        Err(InvalidValue::new(obstacle))
     }
 
     /// Gives a machine that is in no swarm Docker, if it lacks that, and a running `skepd` of the
@@ -188,7 +190,7 @@ impl Machine {
             Ok(version) => {
                 skep_proto::version::check(&version).err().map(|old| format!("the release {old}"))
             }
-            Err(why) => Some(why),
+            Err(why) => Some(why.to_string()),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The commands that set machines up over SSH: `swarm init ssh://…`, `node add` and `swarm upgrade`.
+//! Sets machines up over SSH: `swarm init ssh://…`, `node add` and `swarm upgrade`.
 //!
 //! Each first examines the machines (`facts`, `obstacles`, `ports`), and changes nothing if one is
-//! not fit. `release` has the packages, and `machine` runs the scripts beside this file. A step that
-//! is done is recognized on the machine, so a command that was interrupted can be repeated.
+//! not fit. `release` has the packages, and `machine` runs the scripts beside this file. A step
+//! that is done is recognized on the machine, so a command that was interrupted can be repeated.
 
 mod add;
 mod facts;

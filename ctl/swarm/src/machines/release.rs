@@ -7,6 +7,7 @@ use std::{
 };
 
 use skep_ctl_base::errors::{Failure, one_line};
+use skep_input::InvalidValue;
 
 use super::facts::Facts;
 
@@ -133,16 +134,16 @@ impl Release {
     }
 
     /// Returns the version that a machine would get, or why it can get none.
-    pub fn version_for(&self, facts: &Facts) -> Result<String, String> {
+    pub fn version_for(&self, facts: &Facts) -> Result<String, InvalidValue> {
         let packages: Vec<Package<'_>> = match self {
             Release::Files(files) => {
                 files.iter().filter_map(|(name, _)| Package::parse(name)).collect()
             }
             Release::Address(address) if !facts.download_error.is_empty() => {
-                return Err(format!(
+                return Err(InvalidValue::new(format!(
                     "it cannot download {address}/{SUMS}: {}",
                     facts.download_error
-                ));
+                )));
             }
             Release::Address(_) => names(&facts.sums).filter_map(Package::parse).collect(),
         };
@@ -150,14 +151,14 @@ impl Release {
         let architecture = &facts.architecture;
         let build = format!("build it with 'cargo packages --portable {architecture}'");
         let Some(package) = packages.iter().find(|package| package.fits(facts)) else {
-            return Err(format!("the release has no package for it; {build}"));
+            return Err(InvalidValue::new(format!("the release has no package for it; {build}")));
         };
         // A Debian package has the same programs as the archive for its architecture.
         let archive = packages.iter().find(|other| other.architecture == architecture);
         match archive.and_then(|archive| archive.glibc) {
-            Some(needed) if numbers(needed) > numbers(&facts.glibc) => {
-                Err(format!("the release needs glibc {needed}, which it lacks; {build}"))
-            }
+            Some(needed) if numbers(needed) > numbers(&facts.glibc) => Err(InvalidValue::new(
+                format!("the release needs glibc {needed}, which it lacks; {build}"),
+            )),
             _ => Ok(package.version.to_owned()),
         }
     }
@@ -204,7 +205,8 @@ mod tests {
                 "--portable aarch64",
             ),
         ] {
-            let found = release.version_for(&Facts::parse(facts)).unwrap_or_else(|error| error);
+            let found =
+                release.version_for(&Facts::parse(facts)).unwrap_or_else(|error| error.to_string());
             assert!(found.contains(expected), "{facts}: {found}");
         }
     }

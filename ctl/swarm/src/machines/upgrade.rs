@@ -191,12 +191,13 @@ fn turn(
     advice: &str,
 ) -> Result<Turn, Vec<String>> {
     let mut found = obstacles::of_system(&machine.facts);
-    let wanted = release.version_for(&machine.facts).map_err(|why| found.push(why)).ok();
+    let wanted =
+        release.version_for(&machine.facts).map_err(|why| found.push(why.to_string())).ok();
     let status = match machine.membership() {
         Ok(Some(status)) if member.has_id(&status.node_id) => Some(status),
         _ if machine.facts.lack_of_root.is_some() => None,
         Ok(_) => return Err(vec![format!("another machine answers. {advice}")]),
-        Err(why) => return Err(vec![why]),
+        Err(why) => return Err(vec![why.to_string()]),
     };
 
     let Some((status, wanted)) = status.zip(wanted) else { return Err(found) };

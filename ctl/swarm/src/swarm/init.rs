@@ -78,7 +78,8 @@ impl Init {
         self.over_ssh.machine.is_some()
     }
 
-    /// Sets the machine up that the command names. No token is printed, since `node add` needs none.
+    /// Sets the machine up that the command names. No token is printed, since `node add` needs
+    /// none.
     pub async fn run_over_ssh(self, timeout: Duration) -> Result<(), Failure> {
         let initialize = async |daemon: &Connection| {
             let key = Zeroizing::new(self.initialize(daemon).await?.0.unlock_key);

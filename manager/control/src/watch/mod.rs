@@ -14,7 +14,7 @@ mod summaries;
 
 use std::{collections::VecDeque, pin::Pin};
 
-use futures::{Stream, StreamExt, stream, stream::BoxStream};
+use futures::{Stream, StreamExt, future, stream, stream::BoxStream};
 use skep_proto::swarmkit::{WatchMessage, WatchRequest, watch_server::Watch};
 use skep_store::{ResumeError, Store, Watcher};
 use tokio_util::sync::CancellationToken;
@@ -45,7 +45,8 @@ impl WatchService {
         messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
     ) -> BoxStream<'static, Result<T, Status>> {
         let stopped = Status::unavailable("this manager is stopping; call another one");
-        let end = stream::once(async { Err(stopped) });
+        let stop = self.stop.clone();
+        let end = stream::iter([Err(stopped)]).filter(move |_| future::ready(stop.is_cancelled()));
         messages.take_until(self.stop.clone().cancelled_owned()).chain(end).boxed()
     }
 }

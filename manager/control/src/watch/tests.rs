@@ -210,6 +210,20 @@ async fn bad_selectors_are_refused() {
 }
 
 #[tokio::test]
+async fn a_watch_ends_with_an_error_when_its_manager_stops() {
+    let ((store, _solo), stop) = (leading(), CancellationToken::new());
+    let service = WatchService::new(store).until(stop.clone());
+    let request = Request::new(WatchRequest::default());
+    let mut stream = service.watch(request).await.unwrap().into_inner();
+    stream.next().await.unwrap().unwrap();
+
+    stop.cancel();
+
+    assert_eq!(stream.next().await.unwrap().err().unwrap().code(), Code::Unavailable);
+    assert!(stream.next().await.is_none());
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_read_is_told_where_to_resume() {
     let (store, _solo) = leading();
     let mut stream = open(&store, WatchRequest::default()).await;

@@ -116,8 +116,8 @@ impl Machine {
         self.released_skep.lock().clone().unwrap_or_else(program)
     }
 
-    /// Starts `skepd` with a `systemctl` that calls it the main process of its unit, and refuses all
-    /// else. Returns the file in which that notes its calls.
+    /// Starts `skepd` with a `systemctl` that calls it the main process of its unit, and refuses
+    /// all else. Returns the file in which that notes its calls.
     pub fn start_skepd_as_unit(&self) -> PathBuf {
         let folder = self.host().log_path().with_file_name("systemd");
         let (program, calls) = (folder.join("systemctl"), folder.join("calls"));

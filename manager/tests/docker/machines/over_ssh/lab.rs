@@ -79,7 +79,8 @@ impl Lab<'_> {
         ));
     }
 
-    /// Serves a release to the first machine, with the certificate `server.pem`. Returns its address.
+    /// Serves a release to the first machine, with the certificate `server.pem`. Returns its
+    /// address.
     pub fn serve(&self, release: &str) -> String {
         self.laptop(
             "openssl req -x509 -newkey ed25519 -nodes -subj /CN=localhost -keyout server.key -out server.pem

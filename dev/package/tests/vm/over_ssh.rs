@@ -89,6 +89,9 @@ fn three_bare_machines_get_a_site_and_an_upgrade() {
         (printed, visits.join().unwrap())
     });
 
+    for guest in guests.iter().filter(|_| printed.is_err()) {
+        println!("{}: {}", guest.addr, guest.run("journalctl -u skepd -n 60 -o short"));
+    }
     println!("{}\n{} visits of each machine", printed.unwrap(), visits.len());
     assert_eq!(Vec::from_iter(visits.iter().filter_map(|visit| visit.as_ref().err())), [""; 0]);
     assert_eq!(guests.each_ref().map(|guest| guest.run(CONTAINERS)), before);

@@ -15,7 +15,7 @@ use super::{
     machine::{Machine, parse_address, run, unix_now},
     members::{self, Member},
     obstacles, ports, refuse,
-    release::Release,
+    release::{Release, numbers},
     until_interrupted,
 };
 use crate::swarm::membership;
@@ -54,6 +54,7 @@ struct Swarm<'s> {
     connection: &'s Connection,
     /// The status of the manager that `connection` leads to.
     status: GetStatusResponse,
+    members: &'s [Member],
     /// The managers that work.
     managers: Vec<&'s Member>,
     /// The known SSH addresses of those.
@@ -78,8 +79,12 @@ impl Add {
             .filter_map(|manager| manager.known_host(target, &status.node_id).transpose());
         let hosts = hosts.collect::<Result<_, _>>()?;
 
-        until_interrupted(self.add(&Swarm { connection, status, managers, hosts }, host, release))
-            .await
+        until_interrupted(self.add(
+            &Swarm { connection, status, members: &members, managers, hosts },
+            host,
+            release,
+        ))
+        .await
     }
 
     fn role(&self) -> (Role, &'static str) {
@@ -168,6 +173,11 @@ impl Add {
         let now = machine.examined_at + clock_offset(swarm.connection).await?;
         let mut found = obstacles::of_new_machine(&machine.facts, self.manager, now);
         found.extend(machine.obstacle_to_release(release));
+        let (running, given) =
+            (&swarm.status.version, release.and_then(|it| it.version_for(&machine.facts).ok()));
+        if let Some(older) = given.filter(|given| numbers(given) < numbers(running)) {
+            found.push(format!("the release is {older}, and the swarm runs the newer {running}"));
+        }
         if machine.facts.lack_of_root.is_some() {
             return Ok(found);
         }
@@ -180,6 +190,16 @@ impl Add {
                 (None, Some(manager)) => ports::address_towards(machine, manager.ip()).await?,
                 (None, None) => None,
             };
+        let former =
+            swarm.members.iter().filter(|member| address.is_some() && member.ip() == address);
+        found.extend(former.map(|member| {
+            format!(
+                "the swarm still has a node {} at its address; when that is down, run {}",
+                member.name(),
+                member.removal()
+            )
+        }));
+
         // Without SSH to a manager, the join and the overlay test find a closed port.
         if let Some((manager, address)) = swarm.hosts.first().zip(address) {
             match ports::closed_on_machine(manager, address, self.manager).await {

@@ -1,6 +1,9 @@
 //! The machines of a swarm, and the SSH addresses by which they are reached.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use skep_client::machines::own_id;
 use skep_ctl_base::{
@@ -80,6 +83,19 @@ impl Member {
         self.manager()?.addr.parse().ok()
     }
 
+    /// Returns its address in the swarm.
+    pub fn ip(&self) -> Option<IpAddr> {
+        let seen = || self.nodes().next()?.status.as_ref()?.addr.parse().ok();
+        self.manager_address().map(|address| address.ip()).or_else(seen)
+    }
+
+    /// Returns the commands that remove it. They use its ID, because its name may not be unique.
+    pub fn removal(&self) -> String {
+        let id = self.nodes().next().map_or("", |node| &node.id);
+        let demotion = self.manager().map(|_| format!("'skep node demote {id}' and "));
+        format!("{}'skep node rm {id}'", demotion.unwrap_or_default())
+    }
+
     /// Returns the SSH address that is known for it: that of the current context, if `own_id` is
     /// one of its nodes, or else that of its label.
     pub fn known_host(&self, target: &Target, own_id: &str) -> Result<Option<SshHost>, Failure> {
@@ -97,13 +113,11 @@ impl Member {
         if let Some(known) = self.known_host(target, own_id)? {
             return Ok(known);
         }
-        let seen = || Some(self.nodes().next()?.status.as_ref()?.addr.clone());
-        let ip = self
-            .manager_address()
-            .map(|address| address.ip().to_string())
-            .or_else(seen)
-            .unwrap_or_default();
-        let ip = if ip.contains(':') { format!("[{ip}]") } else { ip };
+        let ip = match self.ip() {
+            Some(IpAddr::V6(ip)) => format!("[{ip}]"),
+            Some(ip) => ip.to_string(),
+            None => self.name().to_owned(),
+        };
         let like_context = match target {
             Target::Ssh(context) => context.with_host(&ip)?,
             _ => None,

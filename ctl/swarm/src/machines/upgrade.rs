@@ -20,7 +20,7 @@ use skep_proto::{
 use zeroize::Zeroizing;
 
 use super::{
-    machine::{Machine, failed, unix_now},
+    machine::{Machine, failed},
     members::{self, Member, SSH_LABEL, wait_for},
     notes, obstacles, refuse,
     release::{Release, numbers},
@@ -28,8 +28,10 @@ use super::{
 };
 use crate::swarm::unlock_key;
 
-/// Writes a backup to the path `$1`, sealed with the line of the input unless that is empty.
+/// Writes a backup to the path `$1`, sealed with the line of the input unless that is empty. With
+/// `keep` in `$2`, a file that exists stays.
 const BACK_UP: &str = r#"IFS= read -r key; mkdir -p "${1%/*}"
+if [ "$2" = keep ] && [ -e "$1" ]; then exit; fi
 echo "$key" | skep backup create --force ${key:+--passphrase-file /dev/stdin} "$1""#;
 /// The exit codes of `restart.sh` if the new version has not started.
 const EXIT_WENT_BACK: u8 = 3;
@@ -94,8 +96,10 @@ impl Upgrade {
         let mut output = Output::stdout();
         let turns = plan(target, swarm, release).await?;
         let due = Vec::from_iter(turns.iter().filter(|turn| !turn.is_done()));
-        let (Some(first), Some(oldest)) =
-            (turns.first(), due.iter().min_by_key(|turn| numbers(&turn.running)))
+        // A repeat must find the backup again, whichever manager leads then.
+        let keeper = turns.iter().filter(|turn| turn.is_manager).min_by_key(|turn| &turn.node_id);
+        let (Some(keeper), Some(oldest)) =
+            (keeper, due.iter().min_by_key(|turn| numbers(&turn.running)))
         else {
             return output.line("All machines run this release already.");
         };
@@ -114,14 +118,15 @@ impl Upgrade {
         }
 
         let key = Zeroizing::new(format!("{}\n", *unlock_key::current(swarm).await?));
-        let backup = back_up(first, &key).await?;
+        let has_begun = turns.iter().any(|turn| turn.is_manager && turn.running == turn.wanted);
+        let backup = back_up(keeper, &key, has_begun).await?;
         for turn in due {
             upgrade_machine(swarm, turn, release, &key, &backup).await?;
         }
         output.line(format!(
             "All machines with skepd run {}. The state from before is in {backup}.\n\
              Upgrade skep on other laptops and in pipelines, and run 'skep doctor'.",
-            first.wanted
+            keeper.wanted
         ))
     }
 
@@ -169,8 +174,9 @@ async fn plan(
         }
         let host = member.host(target, &status.node_id)?;
         let advice = format!(
-            "If {} is not its address, run 'skep node update --label-add {SSH_LABEL}=ssh://USER@HOST {name}'",
-            host.url
+            "If {} is not its address, run 'skep node update --label-add {SSH_LABEL}=ssh://USER@HOST {name}'. If it has left, run {}",
+            host.url,
+            member.removal()
         );
         match Machine::examine(host, Some(release), swarm.timeout()).await {
             Ok(machine) => match turn(member, machine, release, &advice) {
@@ -217,26 +223,31 @@ fn why_not(running: &str, wanted: &str) -> Option<String> {
     }
     // Only the client of a release has its notes, and knows what it works with.
     if numbers(wanted).iter().take(2).ne(numbers(CURRENT).iter().take(2)) {
-        return Some(format!(
-            "the release is {wanted}, and this skep is {CURRENT}; first install its client, with 'sh install.sh --client'"
-        ));
+        let advice = if numbers(wanted) < numbers(CURRENT) {
+            "name the newer release"
+        } else {
+            "first install its client, with 'sh install.sh --client'"
+        };
+        return Some(format!("the release is {wanted}, and this skep is {CURRENT}; {advice}"));
     }
     let old = version::check(running).err()?;
     Some(format!("it {old}; upgrade it by hand, as in docs/operations/upgrade.md"))
 }
 
-/// Saves the swarm's state on the first manager, and returns where. A locked swarm's backup is
-/// sealed with its unlock key. Each run has a file of its own, so a repeat replaces none.
-async fn back_up(first: &Turn, key: &str) -> Result<String, Failure> {
-    let host = &first.machine.host;
-    let path = format!("/var/backups/skep-before-{}-{}.backup", first.wanted, unix_now());
-    first.machine.report("saving a backup of the swarm's state");
-    let script =
-        Script { text: BACK_UP, arguments: &[&path], input: key.as_bytes(), needs_root: true };
+/// Saves the swarm's state on a manager, and returns where. A locked swarm's backup is sealed with
+/// its unlock key. An upgrade that has begun keeps the backup from before.
+async fn back_up(manager: &Turn, key: &str, has_begun: bool) -> Result<String, Failure> {
+    let host = &manager.machine.host;
+    let path = format!("/var/backups/skep-before-{}.backup", manager.wanted);
+    if !has_begun {
+        manager.machine.report("saving a backup of the swarm's state");
+    }
+    let arguments = &[path.as_str(), if has_begun { "keep" } else { "replace" }];
+    let script = Script { text: BACK_UP, arguments, input: key.as_bytes(), needs_root: true };
     host.run(script).await.map_err(failed(host, "save a backup"))?;
 
     let seal = if key.trim().is_empty() { "" } else { ", with the unlock key as its passphrase" };
-    Ok(format!("{path} on {}{seal}", one_line(&first.name)))
+    Ok(format!("{path} on {}{seal}", one_line(&manager.name)))
 }
 
 async fn upgrade_machine(
@@ -344,6 +355,7 @@ mod tests {
             (previous.as_str(), CURRENT, ""),
             (CURRENT, CURRENT, ""),
             (CURRENT, &previous, "the older"),
+            (&previous, &previous, "name the newer release"),
             (CURRENT, "99.0.0", "install its client"),
             ("0.6.0", CURRENT, "upgrade it by hand"),
         ] {

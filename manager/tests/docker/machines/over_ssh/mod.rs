@@ -48,6 +48,12 @@ async fn each_command_finishes_when_it_is_repeated_after_lost_connections() {
     assert_eq!(lab.versions(3), [CURRENT; 3]);
     assert_eq!(lab.containers(), before);
     assert_one_manager_may_fail(&machines[0]);
+    let written = "find /var/backups -type f -printf '%T@\n'";
+    let backups = String::from_iter(machines.iter().map(|machine| machine.sh(written)));
+    for machine in &machines {
+        let started = machine.sh("stat --format %.9Y /run/skepd.pid");
+        assert!(backups.parse::<f64>().unwrap() < started.parse().unwrap(), "it is from before");
+    }
     let daily = format!("{PASSWORD} skep --address {} service ls", lab.address("ann", 1));
     assert!(lab.laptop(&daily).contains("box"));
     let arguments = lab.laptop("cat arguments");
@@ -107,6 +113,17 @@ async fn each_obstacle_leaves_the_machine_unchanged() {
     lab.refuses(&add("root", 1), &["no overlay traffic", "Open UDP port 4789"]);
     second.sh("iptables -D INPUT -p udp --dport 4789 -j DROP");
     assert!(lab.laptop(&add("root", 1)).ends_with("is a manager of the swarm, and ready."));
+
+    // The machine leaves, and nobody removes its node.
+    lab.laptop(&format!("skep node demote {}", second.host().name()));
+    second.sh_until("skep swarm leave && echo is out", "is out");
+    lab.release("older", "0.7.0", Path::new(env!("CARGO_BIN_EXE_skepd")), "");
+    let command = format!("{} --release older", add("root", 1));
+    refused(1, &command, &["the swarm runs the newer", "still has a node"]);
+    let advice =
+        lab.laptop(&format!("{} 2>&1 | grep -o 'skep node rm [a-z0-9]*' || true", add("root", 1)));
+    machines[0].sh_until(&format!("{advice} && echo is gone"), "is gone");
+    lab.laptop(&add("root", 1));
 }
 
 /// The swarm is locked, its machines were added by hand, and one of them has no `skepd`.

@@ -7,8 +7,7 @@ echo "$*" >> "$folder/arguments"
 ssh=(/usr/bin/ssh -F none -o BatchMode=yes -i "$folder/user" -o "UserKnownHostsFile=$folder/known" "$@")
 [ -n "${CUTS:-}" ] || exec "${ssh[@]}"
 
-# The name of a backup has the time.
-uses=$CUTS/$(cksum <<< "${*%%skep-before-*}" | tr ' ' -)
+uses=$CUTS/$(cksum <<< "$*" | tr ' ' -)
 echo >> "$uses"
 case $(wc --lines < "$uses"),$* in
   1,*) exit 255 ;;

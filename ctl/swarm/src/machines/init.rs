@@ -34,12 +34,12 @@ pub struct InitOverSsh {
 }
 
 impl InitOverSsh {
-    /// Prepares the machine, calls `initialize` with its daemon unless that is a manager already,
-    /// and makes it the current context.
+    /// Prepares the machine, calls `initialize` with its daemon and whether that is in no swarm
+    /// yet, and makes it the current context.
     pub async fn run(
         &self,
         timeout: Duration,
-        initialize: impl AsyncFnOnce(&Connection) -> Result<(), Failure>,
+        initialize: impl AsyncFnOnce(&Connection, bool) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let host = parse_address(self.machine.as_deref().unwrap_or_default())?;
         let login = SshLogin::prepare(&host, self.name.clone())?;
@@ -55,10 +55,10 @@ impl InitOverSsh {
             let daemon = machine.connect().await?;
             if is_new {
                 machine.report("initializing the swarm");
-                initialize(&daemon).await?;
             } else {
                 machine.report("it is the manager of a swarm already, and stays as it is");
             }
+            initialize(&daemon, is_new).await?;
             members::admit(&daemon, &machine, &daemon).await?;
 
             Output::stdout().line(format!(

@@ -81,13 +81,20 @@ impl Init {
     /// Sets the machine up that the command names. No token is printed, since `node add` needs
     /// none.
     pub async fn run_over_ssh(self, timeout: Duration) -> Result<(), Failure> {
-        let initialize = async |daemon: &Connection| {
-            let key = Zeroizing::new(self.initialize(daemon).await?.0.unlock_key);
-            if key.is_empty() {
-                Ok(())
-            } else {
-                unlock_key::print_instructions(&mut Output::stdout(), &key)
+        let initialize = async |daemon: &Connection, is_new: bool| {
+            if is_new {
+                self.initialize(daemon).await?;
             }
+            // A repeat prints the key too, because the first run may have lost its connection.
+            let key =
+                if self.autolock { unlock_key::current(daemon).await? } else { return Ok(()) };
+            if key.is_empty() {
+                return Err(Failure::Invalid(
+                    "the swarm exists, and is not locked; run 'skep swarm update --autolock' on it"
+                        .into(),
+                ));
+            }
+            unlock_key::print_instructions(&mut Output::stdout(), &key)
         };
         self.over_ssh.run(timeout, initialize).await
     }

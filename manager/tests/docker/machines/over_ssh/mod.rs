@@ -145,7 +145,8 @@ async fn a_version_that_does_not_start_costs_no_quorum() {
     followers.iter().for_each(|machine| machine.join(first, "manager"));
     worker.join_engine(first, &first.sh("skep swarm join-token --quiet worker"));
     first.sh_until("skep node ls | grep -c Ready", "4");
-    lab.laptop(&format!("skep login {}", lab.address("root", 0)));
+    let repeated = lab.laptop(&format!("skep swarm init --autolock {}", lab.address("root", 0)));
+    assert!(repeated.contains(&first.sh("skep swarm unlock-key --quiet")), "{repeated}");
     let before = start_containers(&lab);
     let old = lab.versions(3);
 

@@ -103,7 +103,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     let add = "Add managers until there are 3, which can lose one, or 5, which can lose two.";
     let join = Action::skep(Risk::None, ActionKind::AddManager, ["swarm", "join-token", "manager"]);
     let too_few = |id, title, what: &str| {
-        Finding::warning(id, title, what).advice(Risk::None, add).actions([join])
+        Finding::warning(id, title, what).advice(Risk::None, add).actions([join.clone()])
     };
     vec![match (margin, members) {
         (0, 1) => {
@@ -125,8 +125,9 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
             let what = format!(
                 "{of}, and {margin} more may fail: an even number of managers is no safer than one fewer"
             );
-            too_few(Id::EvenManagers, title!("the number of managers is even"), &what)
+            Finding::warning(Id::EvenManagers, title!("the number of managers is even"), what)
                 .advice(Risk::None, "Demote one manager, or add one.")
+                .actions([join.clone()])
         }
         (margin, _) => Finding::fine(Id::QuorumMargin, format!("{of}, and {margin} more may fail")),
     }]

@@ -80,7 +80,9 @@ fn split(copies: &[LocalVolume], users: &[&Service]) -> Option<Finding> {
         |user: &&Service| user.spec.as_ref().and_then(replicas).is_some() && needs_local_data(user);
     let counts =
         |copy: &&LocalVolume| !copy.is_old && (copy.pin.is_some() || copy.size_bytes != Some(0));
-    let with_data: Vec<&LocalVolume> = copies.iter().filter(counts).collect();
+    // A machine that has joined again has the data of its removed node, and no second copy.
+    let in_swarm = copies.iter().filter(|copy| copy.state() != State::NodeRemoved);
+    let with_data: Vec<&LocalVolume> = in_swarm.filter(counts).collect();
     // Several services may have a volume each under one name.
     let is_intended = |copy: &&LocalVolume| {
         let uses =
@@ -270,4 +272,26 @@ fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
             format!("The cause: {}.", operation.message),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample_swarm;
+
+    #[test]
+    fn the_pin_of_a_removed_node_is_no_second_copy() {
+        let database = sample_swarm::service("db", 1);
+        let is_split = |state: State| {
+            let pinned = LocalVolume {
+                state: state.into(),
+                pin: Some(Default::default()),
+                ..Default::default()
+            };
+            split(&[pinned, LocalVolume::default()], &[&database]).is_some()
+        };
+
+        assert!(is_split(State::Present) && is_split(State::NotReporting));
+        assert!(!is_split(State::NodeRemoved));
+    }
 }

@@ -39,7 +39,7 @@ pub struct Arguments {
         help_heading = "Global options",
         env = "SKEP_SOCKET",
         value_name = "PATH",
-        default_value = "/run/skep/control.sock"
+        default_value = remote::ssh::DEFAULT_SOCKET
     )]
     socket: PathBuf,
     /// Remote managers, with commas, in place of the socket, for SKEP_TOKEN; or ssh://USER@HOST

@@ -23,7 +23,8 @@ use crate::{
     errors::{Failure, one_line},
 };
 
-const MANAGER_PORT: u16 = 2377;
+/// The port on which managers listen, unless they are told another.
+pub const MANAGER_PORT: u16 = 2377;
 
 /// Timeout of a connection with its handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -22,7 +22,7 @@ use skep_proto::skep::{GetIdentityRequest, GetIdentityResponse, SignInRequest, S
 use tonic::{Response, Status};
 use zeroize::Zeroizing;
 
-pub use self::dial::address;
+pub use self::dial::{MANAGER_PORT, address};
 use self::{contexts::Contexts, dial::Managers};
 use crate::{connect::Connection, errors::Failure, target::TOKEN_VARIABLE};
 

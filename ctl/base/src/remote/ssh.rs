@@ -18,7 +18,8 @@ use crate::{
 const SCHEME: &str = "ssh://";
 /// `dial-stdio` prints this when it is connected.
 const GREETING: &str = "skep dial-stdio 1\n";
-const DEFAULT_SOCKET: &str = "/run/skep/control.sock";
+/// The control socket of a daemon, unless it is told another.
+pub const DEFAULT_SOCKET: &str = "/run/skep/control.sock";
 /// Options that override the user's settings for the host.
 const OPTIONS: [&str; 5] = [
     // A terminal would change the bytes.

@@ -1,18 +1,19 @@
 //! `skep node add`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use skep_ca::Role;
 use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote::ssh::SshHost, target::Target,
 };
+use skep_objects::time::unix_seconds;
 use skep_proto::{
     skep::{DiagnosisReportRequest, GetKeysRequest, GetStatusResponse, JoinRequest},
     swarmkit::raft_member_status::Reachability,
 };
 
 use super::{
-    machine::{Machine, parse_address, run, unix_now},
+    machine::{Machine, parse_address, run},
     members::{self, Member},
     obstacles, ports, refuse,
     release::{Release, numbers},
@@ -216,7 +217,7 @@ async fn clock_offset(connection: &Connection) -> Result<i64, Failure> {
     let request = connection.request(DiagnosisReportRequest::default());
     let report = connection.diagnosis().get_report(request).await;
     let report = report.map_err(Failure::call("read the clock of a manager"))?.into_inner();
-    Ok(report.clock_micros / 1_000_000 - unix_now())
+    Ok(report.clock_micros / 1_000_000 - unix_seconds(SystemTime::now()))
 }
 
 /// Fetches the release that the swarm runs, from the first manager that has kept it.

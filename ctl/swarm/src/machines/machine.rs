@@ -2,7 +2,7 @@
 
 use std::{
     fmt::Display,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use skep_ctl_base::{
@@ -15,6 +15,7 @@ use skep_ctl_base::{
     },
 };
 use skep_input::InvalidValue;
+use skep_objects::time::unix_seconds;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 
 use super::{facts::Facts, release::Release};
@@ -35,12 +36,6 @@ pub fn parse_address(text: &str) -> Result<SshHost, Failure> {
     SshHost::parse(text)?.ok_or_else(|| {
         Failure::Usage(one_line(&format!("write the machine's address as ssh://{}", text.trim())))
     })
-}
-
-/// Returns this computer's clock in Unix seconds.
-pub fn unix_now() -> i64 {
-    let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    seconds.try_into().unwrap_or(i64::MAX)
 }
 
 /// Runs a script without input as root, and returns its output.
@@ -79,7 +74,13 @@ impl Machine {
         let output = output.map_err(failed(&host, "examine it"))?;
         let facts = Facts { lack_of_root, ..Facts::parse(&String::from_utf8_lossy(&output)) };
 
-        let mut machine = Machine { host, facts, examined_at: unix_now(), daemon: None, timeout };
+        let mut machine = Machine {
+            host,
+            facts,
+            examined_at: unix_seconds(SystemTime::now()),
+            daemon: None,
+            timeout,
+        };
         if !machine.facts.skepd.is_empty() && machine.facts.lack_of_root.is_none() {
             machine.daemon = Some(async { machine.connect().await?.status().await }.await);
         }

@@ -1,5 +1,6 @@
 //! What keeps a machine from getting Skep. Pure. Each text says what to do.
 
+use skep_ctl_base::remote::MANAGER_PORT;
 use skep_objects::node::GOSSIP_PORT;
 
 use super::{
@@ -7,8 +8,6 @@ use super::{
     release::numbers,
 };
 
-/// The port on which managers listen, unless they are told another.
-pub const SWARM_PORT: u16 = 2377;
 const OLDEST_ENGINE: &str = "20.10";
 /// Certificates and schedules need a clock that is about right. Synchronized ones differ by less
 /// than a second.
@@ -48,7 +47,7 @@ pub fn of_new_machine(facts: &Facts, is_manager: bool, now: i64) -> Vec<String> 
 
     // The engine of another swarm has these ports, and that is reported above.
     if !facts.docker.as_ref().is_some_and(|docker| docker.is_in_swarm) {
-        let needed = is_manager.then_some(SWARM_PORT).into_iter().chain([GOSSIP_PORT]);
+        let needed = is_manager.then_some(MANAGER_PORT).into_iter().chain([GOSSIP_PORT]);
         let taken = needed.filter(|port| facts.listening.contains(port));
         found.extend(
             taken.map(|port| {

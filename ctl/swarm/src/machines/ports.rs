@@ -7,7 +7,11 @@ use std::{
     time::Duration,
 };
 
-use skep_ctl_base::{connect::Connection, errors::Failure, remote::ssh::SshHost};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    remote::{MANAGER_PORT, ssh::SshHost},
+};
 use skep_ctl_operations::cluster::cluster;
 use skep_objects::{
     cluster::DEFAULT_DATA_PATH_PORT, network::is_ingress, node::GOSSIP_PORT, overlay::Overlay,
@@ -18,7 +22,6 @@ use tokio::time::{Instant, sleep};
 use super::{
     machine::{Machine, failed, run},
     members::{self, Member},
-    obstacles::SWARM_PORT,
 };
 
 /// The network namespace in which an engine is attached to the ingress network.
@@ -112,7 +115,7 @@ pub async fn closed_on_machine(
     address: IpAddr,
     is_manager: bool,
 ) -> Result<Vec<String>, Failure> {
-    let ports = is_manager.then_some(SWARM_PORT).into_iter().chain([GOSSIP_PORT]);
+    let ports = is_manager.then_some(MANAGER_PORT).into_iter().chain([GOSSIP_PORT]);
     let answers =
         connect(manager, "", &Vec::from_iter(ports.map(|port| SocketAddr::new(address, port))))
             .await?;

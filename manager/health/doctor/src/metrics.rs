@@ -1,13 +1,12 @@
 //! The findings as a metric, so that one alert rule covers them all.
 
-use std::time::UNIX_EPOCH;
-
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
 use skep_diagnosis::{Finding, Object, ObjectKind, Severity};
+use skep_objects::time::unix_seconds;
 
 use crate::{Facts, LISTED_MAX, findings};
 
@@ -37,8 +36,7 @@ impl FindingMetrics {
         for labels in findings(facts).iter().flat_map(series) {
             metrics.findings.get_or_create(&labels).set(1);
         }
-        let seconds = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        metrics.checked_at.set(seconds.try_into().unwrap_or(i64::MAX));
+        metrics.checked_at.set(unix_seconds(facts.now));
         metrics
     }
 

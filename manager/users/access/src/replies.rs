@@ -362,6 +362,36 @@ mod tests {
         assert_eq!((shown.objects.len(), shown.actions.len()), (2, 2));
     }
 
+    #[test]
+    fn a_deployer_sees_the_verdict_and_the_failed_deployment_of_only_their_stack() {
+        let principal = Principal {
+            name: "ci".into(),
+            grants: vec![skep::Grant::new(skep::Role::Deployer, "shop")],
+            credential: String::new(),
+            expires_at: None,
+        };
+        let tables = Store::system().view();
+        let (scope, stacks) = (Scope { tables: &tables, principal: &principal }, ["shop", "bank"]);
+        let failed = |stack| {
+            let finding = Finding::warning(Id::DeploymentFailed, title!("it has failed"), stack);
+            finding.objects([Object::named(ObjectKind::Stack, stack)]).into()
+        };
+        let verdict = |name: &str| skep::StackHealth { name: name.into(), verdict: None };
+        let mut found =
+            skep::DiagnoseResponse { findings: stacks.map(failed).into(), ..Default::default() };
+        let mut verdicts = skep::ListServiceHealthResponse {
+            stacks: stacks.map(verdict).into(),
+            services: Vec::new(),
+        };
+
+        diagnosis(&mut found, &scope);
+        health(&mut verdicts, &scope);
+
+        for shown in [format!("{found:?}"), format!("{verdicts:?}")] {
+            assert!(shown.contains("shop") && !shown.contains("bank"), "{shown}");
+        }
+    }
+
     #[tokio::test]
     async fn a_finding_about_backups_shows_neither_foreign_volumes_nor_the_repository() {
         let store = Store::system();

@@ -37,14 +37,19 @@ fn lines(page: &str, version: &str) -> Vec<String> {
     lines
 }
 
-/// Replaces each `[text](target)` by its text.
+/// Replaces each `[text](target)` by its text, and the path of its page in the manual.
 fn without_links(line: &str) -> String {
     let (mut plain, mut rest) = (String::new(), line);
     while let Some((before, after)) = rest.split_once("](")
         && let Some((start, text)) = before.rsplit_once('[')
-        && let Some((_, after)) = after.split_once(')')
+        && let Some((target, after)) = after.split_once(')')
     {
-        plain.extend([start, text]);
+        let folder = match target {
+            _ if target.starts_with("../") => "docs/",
+            _ if target.starts_with('#') => "docs/operations/upgrade.md",
+            _ => "docs/operations/",
+        };
+        plain.extend([start, text, " (", folder, target.trim_start_matches("../"), ")"]);
         rest = after;
     }
     plain + rest
@@ -57,11 +62,16 @@ mod tests {
     #[test]
     fn only_newer_releases_are_shown_and_without_markup() {
         let page = "# Upgrade\n### In 0.10.0\n\n| change | what to do |\n|---|---|\n\
-                    | [a](b.md) and [c](d.md#e) | run it |\n\nText.\n### In 0.9.0 and earlier\nOld.\n";
+                    | [a](b.md) and [c](../d.md#e) | run it |\n\nText.\n### In 0.9.0 and earlier\nOld.\n";
 
         assert_eq!(
             lines(page, "0.9.0"),
-            ["What changes in 0.10.0:", "  - a and c", "    what to do: run it", "  Text."]
+            [
+                "What changes in 0.10.0:",
+                "  - a (docs/operations/b.md) and c (docs/d.md#e)",
+                "    what to do: run it",
+                "  Text."
+            ]
         );
     }
 

@@ -103,7 +103,14 @@ impl Upgrade {
         else {
             return output.line("All machines run this release already.");
         };
-        self.check_health(swarm).await?;
+        let has_begun = turns.iter().any(|turn| turn.is_manager && turn.running == turn.wanted);
+        // The new version has checks that the old one lacked. They must not keep the swarm mixed.
+        if has_problems(swarm).await? && !self.force && !has_begun {
+            return Err(Failure::Invalid(
+                "the swarm has problems, and nothing was changed; resolve them, or add --force"
+                    .into(),
+            ));
+        }
 
         notes::after(&oldest.running).iter().try_for_each(|line| output.line(line))?;
         output.line("The machines in their order:")?;
@@ -118,7 +125,6 @@ impl Upgrade {
         }
 
         let key = Zeroizing::new(format!("{}\n", *unlock_key::current(swarm).await?));
-        let has_begun = turns.iter().any(|turn| turn.is_manager && turn.running == turn.wanted);
         let backup = back_up(keeper, &key, has_begun).await?;
         for turn in due {
             upgrade_machine(swarm, turn, release, &key, &backup).await?;
@@ -129,23 +135,18 @@ impl Upgrade {
             keeper.wanted
         ))
     }
+}
 
-    async fn check_health(&self, swarm: &Connection) -> Result<(), Failure> {
-        eprintln!("Checking the swarm");
-        let reply = swarm.diagnosis().diagnose(swarm.request(DiagnoseRequest::default())).await;
-        let found = reply.map_err(Failure::call("check the swarm"))?.into_inner().findings;
-        let problems =
-            Vec::from_iter(found.into_iter().map(Finding::from).filter(Finding::is_problem));
-        for line in problems.iter().flat_map(|problem| findings::lines(problem, Severity::as_str)) {
-            eprintln!("{line}");
-        }
-        if problems.is_empty() || self.force {
-            return Ok(());
-        }
-        Err(Failure::Invalid(
-            "the swarm has problems, and nothing was changed; resolve them, or add --force".into(),
-        ))
+/// Prints the problems that `skep doctor` finds, and returns whether there are any.
+async fn has_problems(swarm: &Connection) -> Result<bool, Failure> {
+    eprintln!("Checking the swarm");
+    let reply = swarm.diagnosis().diagnose(swarm.request(DiagnoseRequest::default())).await;
+    let found = reply.map_err(Failure::call("check the swarm"))?.into_inner().findings;
+    let problems = Vec::from_iter(found.into_iter().map(Finding::from).filter(Finding::is_problem));
+    for line in problems.iter().flat_map(|problem| findings::lines(problem, Severity::as_str)) {
+        eprintln!("{line}");
     }
+    Ok(!problems.is_empty())
 }
 
 /// Examines all machines with `skepd`, and returns them in their order: followers, the leader, and

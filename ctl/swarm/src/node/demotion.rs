@@ -1,15 +1,24 @@
 //! What a demotion means for the quorum.
 
+use skep_client::machines::own_id;
 use skep_ctl_base::{connect::Connection, resolve::resolve_node};
 use skep_diagnosis::quorum::margin;
 use skep_proto::skep::GetRaftStatusRequest;
 
-/// Warns if several managers remain after these demotions, and none of them may fail. The demotion
-/// itself reports a node that is not found, and a quorum that would be lost.
-pub async fn warn_about_margin(connection: &Connection, nodes: &[String]) {
+/// Warns if these demotions include the manager that this client talks to, or if several managers
+/// remain and none of them may fail. The demotion itself reports a node that is not found, and a
+/// quorum that would be lost.
+pub async fn warn_about_demotion(connection: &Connection, nodes: &[String]) {
+    let status = connection.status().await.unwrap_or_default();
     let mut leaving = Vec::new();
     for given in nodes {
         let node = resolve_node(connection, given).await.ok();
+        if node.as_ref().is_some_and(|node| node.id == own_id(&status)) && status.managers.len() > 1
+        {
+            eprintln!(
+                "Warning: this is the manager that skep talks to; afterwards, use another one with --address or 'skep login'"
+            );
+        }
         leaving.extend(node.and_then(|node| node.manager_status).map(|manager| manager.raft_id));
     }
     if leaving.is_empty() {

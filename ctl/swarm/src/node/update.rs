@@ -16,7 +16,7 @@ use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
 use super::{
-    demotion::warn_about_margin,
+    demotion::warn_about_demotion,
     left_behind::{confirm_left_data, leaving_tasks, warn_about_drain},
     preview,
 };
@@ -115,7 +115,7 @@ impl Update {
             eprintln!("Warning: this label has no effect; did you mean {REBOOT_WINDOW_LABEL}?");
         }
         if self.role == Some(Role::Worker) {
-            warn_about_margin(&session.connection, std::slice::from_ref(&self.node)).await;
+            warn_about_demotion(&session.connection, std::slice::from_ref(&self.node)).await;
         }
         if self.dry_run {
             let nodes = std::slice::from_ref(&self.node);
@@ -178,7 +178,7 @@ impl Promote {
 impl Demote {
     /// Asks for each node to become a worker.
     pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
-        warn_about_margin(&session.connection, &self.nodes).await;
+        warn_about_demotion(&session.connection, &self.nodes).await;
         if self.dry_run {
             return preview::change(session, &self.nodes, |spec| {
                 spec.set_desired_role(NodeRole::Worker)

@@ -20,7 +20,7 @@ use skep_proto::{
     canary::step_message,
     skep::JobRunState,
     sticky::pinned_node,
-    swarmkit::{Service, Task},
+    swarmkit::{Node, Service, Task},
 };
 use skep_records::{ReadResult as _, job_schedule, reboots};
 use skep_rpc_workloads::workloads::notes;
@@ -52,13 +52,17 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
             return None;
         }
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
-        let advice = format!("or {}.", hints.join("; or "));
         let what = format!("task {}: {why}", names::task(task));
         let title = title!("a task waits for the node that has its data");
+        // A machine that was removed joins as another node.
+        let first = match tables.get::<Node>(&pinned_node(task)?) {
+            Some(_) => "Bring the node back; or",
+            None => "The node was removed, so:",
+        };
         Some(
             Finding::warning(Id::StickySlots, title, what)
-                .advice(Risk::None, "Bring the node back;")
-                .advice(Risk::LosesData, advice)
+                .advice(Risk::None, first)
+                .advice(Risk::LosesData, format!("{}.", hints.join("; or ")))
                 .objects([objects::service_of(task)]),
         )
     };

@@ -22,7 +22,7 @@ jobs:
         run: |
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild
-          rustup target add "$ARCHITECTURE-unknown-linux-gnu"
+          rustup target add "$ARCHITECTURE-unknown-linux-gnu" "$ARCHITECTURE-unknown-linux-musl"
           PATH=$RUNNER_TEMP/zig/bin:$PATH cargo packages --portable "$ARCHITECTURE"
       - uses: actions/upload-artifact@v4
         with:

@@ -25,6 +25,8 @@ pub const IMAGES_LABEL: &str = "skep.pair.images";
 pub const UNLIMITED_LOGS_LABEL: &str = "skep.pair.unlimited-logs";
 /// On the engine's node: its address for overlay traffic, if that is public or not advertised.
 pub const DATA_PATH_LABEL: &str = "skep.pair.data-path";
+/// On the engine's node: the folder in which its daemon keeps the holder's program.
+pub const HOLDER_LABEL: &str = "skep.pair.holder";
 /// On the engine's node: the engine cannot use IPVS.
 pub const NO_IPVS_LABEL: &str = "skep.pair.no-ipvs";
 /// On the engine's node: `manager` while the daemon has that role.

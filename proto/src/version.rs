@@ -20,7 +20,11 @@ pub struct Release {
 }
 
 impl Release {
-    fn parse(version: &str) -> Option<Release> {
+    /// The first release with holders, and with ports on one address.
+    pub const WITH_HOLDERS: Release = Release { major: 0, minor: 8 };
+
+    /// Reads the start of a version such as `0.8.1`.
+    pub fn parse(version: &str) -> Option<Release> {
         let mut parts = version.split('.');
         Some(Release { major: parts.next()?.parse().ok()?, minor: parts.next()?.parse().ok()? })
     }

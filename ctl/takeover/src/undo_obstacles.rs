@@ -11,6 +11,7 @@ use skep_diagnosis::finding::command;
 use skep_objects::{
     constraint::Constraints,
     cron::{is_scheduled, is_suspended},
+    holder,
     node::{engine_version, is_paired_daemon, runs_tasks},
     settings::ServiceSettings,
     task::{is_alive, state},
@@ -47,11 +48,25 @@ pub fn obstacles(inventory: &Inventory, tasks: &[Task], pinned: &[LocalVolume]) 
     }
     let of_service = |service: &Service| {
         let tasks = by_service.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-        of_job(service, tasks, &inventory.nodes, pinned).or_else(|| of_waiting(service, tasks))
+        of_holder(service)
+            .or_else(|| of_job(service, tasks, &inventory.nodes, pinned))
+            .or_else(|| of_waiting(service, tasks))
     };
     let of_networks =
         inventory.networks.iter().filter_map(|network| of_network(network, inventory));
     inventory.services.iter().filter_map(of_service).chain(of_networks).collect()
+}
+
+/// A stock leader gives no task a holder.
+fn of_holder(service: &Service) -> Option<Obstacle> {
+    let name = service.name();
+    holder::is_needed(service.spec.as_ref()?.task.as_deref()).then(|| Obstacle {
+        text: format!(
+            "a stock leader would start service {name} without its devices, privileges or shared \
+             network; give its project to Compose with 'skep down --to-compose', or remove it:"
+        ),
+        command: command(["skep", "service", "rm", name]),
+    })
 }
 
 /// A stock leader allocates all networks again when it starts. Engine 20.10 can do that for an IPv6
@@ -266,6 +281,16 @@ mod tests {
         assert!(found(job(&[], true), &[], &["a"]).contains("on a node without volume data"));
         assert_eq!(found(job(&[], false), &[], &["a", "b"]), "");
         assert_eq!(found(job(&[], false), &[], &[]), "");
+    }
+
+    #[test]
+    fn a_service_with_a_holder_blocks() {
+        let mut service = job(&[], true);
+        assert_eq!(found(service.clone(), &[], &[]), "");
+
+        let container = service.spec.as_mut().and_then(ServiceSpec::container_mut).unwrap();
+        container.labels.insert(holder::LABEL.into(), "{}".into());
+        assert!(found(service, &[], &[]).contains("without its devices"));
     }
 
     #[test]

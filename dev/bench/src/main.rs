@@ -12,6 +12,7 @@ mod clusters;
 mod docker_api;
 mod exec;
 mod failover;
+mod holder;
 mod http;
 mod idle;
 mod images;
@@ -73,6 +74,8 @@ enum Command {
     Stacks(stacks::Stacks),
     /// Compare exec and cp through a follower with local ones, on real engines; needs root
     Exec(exec::Exec),
+    /// Compare a task with a holder to a plain one, on a real engine; needs root
+    Holder(holder::Holder),
     /// Compare moves of volumes with rsync, on real engines; needs root
     Volumes(volumes::Volumes),
     /// Compare backups of PostgreSQL with restic by hand, on real engines and MinIO; needs root
@@ -106,6 +109,7 @@ async fn main() -> ExitCode {
             Command::Scale(scale) => scale.run().await,
             Command::DockerApi(docker_api) => docker_api.run().await,
             Command::Stacks(stacks) => stacks.run().await,
+            Command::Holder(holder) => tokio::task::spawn_blocking(|| holder.run()).await?,
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Backups(backups) => tokio::task::spawn_blocking(|| backups.run()).await?,

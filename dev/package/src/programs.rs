@@ -35,7 +35,10 @@ pub fn build(workspace: &Path, portable: Option<&str>, uses_pgo: bool) -> anyhow
     let built = cargo::run(&mut build);
     match portable {
         Some(_) => built.with_context(|| {
-            format!("this needs 'pip install cargo-zigbuild' and 'rustup target add {target}'")
+            let musl = target.replace("-gnu", "-musl");
+            format!(
+                "this needs 'pip install cargo-zigbuild' and 'rustup target add {target} {musl}'"
+            )
         })?,
         None => built?,
     }

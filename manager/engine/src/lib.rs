@@ -3,15 +3,18 @@
 //! managers' calls to them. `disks` measures the engine's disk space, and `images` frees it.
 //! `volumes` reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
 //! `overlays` probes other nodes through the overlay networks, and `published_ports` finds what
-//! blocks visitors. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling
-//! down while nothing happens.
+//! blocks visitors. `holders` installs the holder's program, and `local_ports` opens the ports on
+//! one address. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling down
+//! while nothing happens.
 
 #![forbid(unsafe_code)]
 
 mod containers;
 mod disks;
+mod holders;
 mod images;
 pub mod local_engine;
+mod local_ports;
 mod machine;
 mod net_namespace;
 mod overlays;

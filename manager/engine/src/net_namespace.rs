@@ -38,9 +38,9 @@ pub async fn run_in<T: Send + 'static>(
     .await?
 }
 
-/// Runs `work` on a new thread. A pool thread must not be used, because the thread stays in the
-/// network namespace that it enters.
-async fn on_new_thread<T: Send + 'static>(
+/// Runs `work` on a new thread. Unlike one of the pool, it may stay in another network namespace,
+/// and the daemon does not wait for it when it stops.
+pub async fn on_new_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let (sender, result) = oneshot::channel();

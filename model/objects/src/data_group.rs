@@ -9,6 +9,7 @@ use skep_proto::{
 };
 
 use crate::{
+    holder,
     labels::{self, COMPOSE, DATA_GROUP, InvalidLabel, STACK, STICKY},
     settings::ServiceSettings,
     volumes::{mounts, spec_name},
@@ -55,7 +56,12 @@ pub fn outline(spec: &ServiceSpec) -> ServiceSpec {
         .chain(crate::sticky::label(spec).map(|value| (STICKY.to_owned(), value.to_string())))
         .collect();
     let task = spec.task.as_deref();
-    let container = ContainerSpec { mounts: mounts(task).to_vec(), ..Default::default() };
+    let fields = spec.container().and_then(|it| it.labels.get_key_value(holder::LABEL));
+    let container = ContainerSpec {
+        mounts: mounts(task).to_vec(),
+        labels: fields.into_iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
+        ..Default::default()
+    };
     let task = TaskSpec {
         runtime: Some(Runtime::Container(container)),
         placement: task.and_then(|task| task.placement.clone()),

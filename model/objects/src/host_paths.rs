@@ -8,6 +8,7 @@ use skep_proto::{
 };
 
 use crate::{
+    holder::Fields,
     labels::{self, COMPOSE},
     task::state,
     volumes::mounts,
@@ -69,7 +70,7 @@ pub fn removal_option(spec: &ServiceSpec) -> &'static str {
 }
 
 /// Returns the host paths that Skep looks for on the node of a task with the spec `task`. Outside a
-/// Compose project, these are only the paths that may be created.
+/// Compose project, these are only the paths that may be created, and devices.
 pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> {
     let path = |mount: &Mount| {
         let may_create = mount.bind_options.is_some_and(|options| options.createmountpoint);
@@ -81,7 +82,14 @@ pub fn of_task(service: &ServiceSpec, task: Option<&TaskSpec>) -> Vec<HostPath> 
         let is_written = is_local_data(mount) && !mount.readonly;
         is_checked.then(|| HostPath { path: source.to_owned(), may_create, is_written })
     };
-    merged(mounts(task).iter().filter_map(path))
+    let fields = Fields::of(task).unwrap_or_default();
+    let devices = fields.device_paths().filter(|path| path.starts_with('/'));
+    let devices = devices.map(|path| HostPath {
+        path: path.to_owned(),
+        may_create: false,
+        is_written: false,
+    });
+    merged(mounts(task).iter().filter_map(path).chain(devices))
 }
 
 fn is_on_every_node(path: &str) -> bool {

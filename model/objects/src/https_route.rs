@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use crate::{
     https::{self, NAMES_MAX, host_name, words},
     labels::{self, InvalidLabel},
+    local_ports::{self, LocalPort},
     proxy,
     quote::{bare, shown},
     settings::{self, ServiceSettings},
@@ -224,9 +225,16 @@ pub fn open_ports(spec: &ServiceSpec) -> BTreeSet<u32> {
     }
     let published = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let published = published.filter(|port| port.protocol() == Protocol::Tcp);
-    let targets = BTreeSet::from_iter(published.map(|port| port.target_port));
+    let local = local_ports::of(spec).into_iter().filter(is_reachable);
+    let local = local.map(|port| u32::from(port.target));
+    let targets = BTreeSet::from_iter(published.map(|port| port.target_port).chain(local));
     let of_sites = https::sites(spec).into_iter().map(|site| u32::from(site.port(spec)));
     of_sites.filter(|port| targets.contains(port)).collect()
+}
+
+/// Whether other machines can send requests to a port on one address.
+fn is_reachable(port: &LocalPort) -> bool {
+    !port.is_udp && !port.is_on_loopback()
 }
 
 /// Stops publishing those ports, and writes each site's port into `skep.https`. With `current`, a
@@ -246,6 +254,9 @@ pub fn close_ports(current: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
         };
         endpoint.ports.retain(|port| !is_closed(port));
     }
+    let mut local = local_ports::of(spec);
+    local.retain(|port| !(is_reachable(port) && closed.contains(&port.target.into())));
+    local_ports::set(spec, &local);
 }
 
 /// Returns the name of the secret that lists the users who may visit the service's sites.

@@ -139,7 +139,8 @@ fn isolate(container: &mut ContainerSpec) {
     let own_names = container.labels.remove(labels::OWN_NAMES).unwrap_or_default();
     let is_own = |host: &str| own_names.split(',').any(|name| host == format!("127.0.0.1 {name}"));
     container.hosts.retain(|host| !is_own(host));
-    container.labels.retain(|label, _| label == STACK || label == labels::FILES_DIGEST);
+    let kept = [STACK, labels::FILES_DIGEST, crate::holder::LABEL];
+    container.labels.retain(|label, _| kept.contains(&label.as_str()));
 }
 
 fn apply(container: &mut ContainerSpec, options: &OneOffOptions) {

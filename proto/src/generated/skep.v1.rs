@@ -2259,6 +2259,9 @@ pub struct PairRequest {
     /// The engine's address for overlay traffic. Empty if that is its advertised address, and private.
     #[prost(string, tag = "7")]
     pub data_path_ip: ::prost::alloc::string::String,
+    /// The folder in which the engine finds the holder's program. Empty if there is none.
+    #[prost(string, tag = "8")]
+    pub holder_folder: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PairResponse {}
@@ -2817,6 +2820,9 @@ pub struct GetProjectResponse {
     pub ipvs: ::core::option::Option<IpvsSupport>,
     #[prost(message, optional, tag = "9")]
     pub project_network: ::core::option::Option<ProjectNetwork>,
+    /// Whether each possible leader knows holders, and ports on one address.
+    #[prost(bool, tag = "10")]
+    pub has_holders: bool,
 }
 /// The network on which Skep's proxy reaches the sites of a project.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5046,6 +5052,26 @@ pub struct NodeReport {
     /// The tasks whose containers have been paused for some time.
     #[prost(string, repeated, tag = "45")]
     pub paused_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Not set by older versions.
+    #[prost(message, optional, tag = "46")]
+    pub local_ports: ::core::option::Option<LocalPorts>,
+}
+/// The ports of a node that are open on one address only.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LocalPorts {
+    #[prost(message, repeated, tag = "1")]
+    pub ports: ::prost::alloc::vec::Vec<LocalPort>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocalPort {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// As in the label skep.local-ports.
+    #[prost(string, tag = "2")]
+    pub port: ::prost::alloc::string::String,
+    /// In a report: why it is not open.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnsweringSites {
@@ -6450,6 +6476,9 @@ pub struct NodeCommand {
     /// For a node whose report has `samples_slowly`: somebody needs current samples. It gets no answer.
     #[prost(bool, tag = "8")]
     pub wants_samples: bool,
+    /// All that the node is to open. It gets no answer: the results are in the next report.
+    #[prost(message, optional, tag = "10")]
+    pub local_ports: ::core::option::Option<LocalPorts>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -8694,6 +8723,9 @@ pub struct ServiceHealth {
     pub verdict: ::core::option::Option<HealthVerdict>,
     #[prost(string, tag = "11")]
     pub service_name: ::prost::alloc::string::String,
+    /// A sentence for each port on one address that a node has not opened.
+    #[prost(string, repeated, tag = "12")]
+    pub closed_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {

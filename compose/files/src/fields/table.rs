@@ -22,7 +22,7 @@ const COMPOSE_ONLY: &str = "used only by `docker compose`; has no effect";
 const SWARM_ADDRESSES: &str = "the swarm allocates task addresses";
 const GENERIC: &str = "for an NVIDIA GPU, advertise it as a generic resource of the node, and use deploy.resources.reservations.generic_resources";
 const NO_DEVICES: &str =
-    "a task cannot open a device, not even a mounted one; run this service with Docker Compose";
+    "a task cannot open a device, not even a mounted one; deploy the project with 'skep up'";
 
 /// All fields. `*` matches any name, and the items of a list have the path of the list.
 pub const FIELDS: &[Field] = &[

@@ -27,6 +27,8 @@ const HARMLESS: &[&str] = &[
 ];
 
 const CPU_LIMIT: &str = "a limit of CPUs";
+const HELD: &str = "as under Compose, through a [holder](../guides/devices.md)";
+const ONLY_HOST: &str = "`host`, through a [holder](../guides/devices.md); others are refused";
 const WORDS: &str = "split into words as by Compose";
 
 const TRANSLATED: &[(&str, &str)] = &[
@@ -34,27 +36,41 @@ const TRANSLATED: &[(&str, &str)] = &[
         "services.*.build",
         "built by your Docker, and [sent to the managers](../guides/images.md#build-without-a-registry)",
     ),
+    ("services.*.cgroup", ONLY_HOST),
     ("services.*.command", WORDS),
     ("services.*.container_name", "a name that resolves"),
     ("services.*.cpu_period", CPU_LIMIT),
     ("services.*.cpu_quota", CPU_LIMIT),
+    ("services.*.deploy.resources.reservations.devices", HELD),
+    ("services.*.device_cgroup_rules", HELD),
+    ("services.*.devices", HELD),
     ("services.*.domainname", "added to `hostname`"),
     ("services.*.entrypoint", WORDS),
     ("services.*.env_file", "read as a `.env` file"),
     ("services.*.environment", "`{{` is text, not a template"),
+    ("services.*.gpus", HELD),
     ("services.*.hostname", "also a name that resolves"),
+    ("services.*.ipc", ONLY_HOST),
     (
         "services.*.labels",
         "those of Skep count for the service, and behind its proxy those of Traefik",
     ),
     ("services.*.links", "names that resolve, and the order of the start"),
-    ("services.*.network_mode", "`host`, `bridge` and `none`; others are refused"),
-    ("services.*.ports", "not published if bound to loopback; refused if bound to another address"),
+    (
+        "services.*.network_mode",
+        "`host`, `bridge`, `none` and [`service:NAME`](../guides/devices.md#a-vpn-and-its-guests); others are refused",
+    ),
+    ("services.*.pid", ONLY_HOST),
+    ("services.*.ports", "also [on one address](../guides/networks.md#ports-on-one-address)"),
     ("services.*.ports.host_ip", "as in `ports`"),
+    ("services.*.privileged", HELD),
     ("services.*.pull_policy", "decides when the registry is asked"),
     ("services.*.restart", "`no` runs once; the default is `on-failure`"),
+    ("services.*.runtime", HELD),
     ("services.*.security_opt", "other options are refused"),
     ("services.*.tmpfs", "`uid` or `gid` together with `mode` is refused"),
+    ("services.*.userns_mode", ONLY_HOST),
+    ("services.*.uts", ONLY_HOST),
     (
         "services.*.volumes",
         "[files and data](../guides/compose.md#files-and-folders-of-the-project)",

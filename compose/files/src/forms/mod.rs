@@ -1,6 +1,7 @@
 //! Parsers for single values and their short syntax.
 
 pub mod command;
+pub mod device;
 mod entry;
 pub mod image;
 pub mod platform;

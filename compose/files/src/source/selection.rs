@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The fields by which a service needs others.
-const NEEDING_FIELDS: [&str; 3] = ["depends_on", "links", "volumes_from"];
+const NEEDING_FIELDS: [&str; 4] = ["depends_on", "links", "network_mode", "volumes_from"];
 
 /// A part of a project. The other services are left out, like those of an inactive profile.
 #[derive(Clone, Default)]
@@ -62,6 +62,10 @@ pub(super) fn needed_by_any(services: &Entry) -> Result<BTreeSet<String>, Error>
 fn needed(field: &Entry) -> Result<Vec<String>, Error> {
     if let Value::Map(_) = field.node.value {
         return Ok(field.entries()?.map(|(key, _)| key.to_owned()).collect());
+    }
+    // Of these fields, only `network_mode` is a text.
+    if let Some(mode) = field.node.as_text() {
+        return Ok(Vec::from_iter(mode.strip_prefix("service:").map(str::to_owned)));
     }
     let key = |text: &String| text.split(':').next().unwrap_or_default().to_owned();
     Ok(field.texts()?.iter().map(key).collect())

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use skep_objects::{
+    holder::Fields,
     labels::{self, AUTOSCALE_MAX},
     volumes::spec_name,
 };
@@ -70,6 +71,11 @@ impl<'t> Draft<'t> {
             Some(Mode::ReplicatedJob(job)) => job.total_completions <= 1,
             _ => false,
         }
+    }
+
+    /// Returns the name of the service whose network it joins.
+    pub fn network_of(&self) -> Option<String> {
+        Fields::checked(&self.container).ok()??.network_of
     }
 
     pub fn has_mount_at(&self, target: &Path) -> bool {

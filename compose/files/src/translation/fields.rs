@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use skep_objects::{labels::HTTPS_PASSWORD, proxy::BRIDGE_LABEL};
+use skep_objects::{holder, labels::HTTPS_PASSWORD, proxy::BRIDGE_LABEL};
 
 use super::{draft::Draft, edit, report::Report};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The labels of Skep that belong on a container. The second scripts a simulated one.
-const CONTAINER_LABELS: [&str; 2] = [BRIDGE_LABEL, "skep.sim"];
+const CONTAINER_LABELS: [&str; 3] = [BRIDGE_LABEL, "skep.sim", holder::LABEL];
 /// The kernel's default for `cpu_period`, in microseconds.
 const CPU_PERIOD: f64 = 100_000.0;
 
@@ -79,6 +79,16 @@ fn move_labels(service: &Entry, node: &mut Node, report: &mut Report) -> Result<
     let mapping = |map| Node::new(labels.location().clone(), Value::Map(map));
     edit::set(node, &["labels"], mapping(kept));
     edit::set(node, &["deploy", "labels"], mapping(moved));
+    Ok(())
+}
+
+/// Adds a label to those under `deploy` of a copy of a service, which may be a list.
+pub fn set_service_label(node: &mut Node, name: &str, value: Node) -> Result<(), Error> {
+    let given = Entry::root(node).get("deploy").and_then(|deploy| deploy.get("labels"));
+    let mut labels = given.as_ref().map(as_map).transpose()?.unwrap_or_default();
+    let location = value.location.clone();
+    labels.insert(name.to_owned(), value);
+    edit::set(node, &["deploy", "labels"], Node::new(location, Value::Map(labels)));
     Ok(())
 }
 

@@ -43,6 +43,8 @@ enum Storage {
     Path(PathBuf),
     /// A group that the file names.
     Group(String),
+    /// The network of the service with this name, which it shares with its guests.
+    Network(String),
 }
 
 /// The services that use some storage.
@@ -129,15 +131,17 @@ fn components(drafts: &[Draft]) -> Vec<Vec<usize>> {
         let mounts = draft.mounts.iter().map(|mounted| &mounted.mount);
         let mounted = mounts.filter_map(|mount| Some((storage(mount)?, !mount.readonly)));
         let named = draft.label(DATA_GROUP).map(|name| (Storage::Group(name.into()), false));
-        for (storage, writes) in mounted.chain(named) {
+        let owners = [Some(draft.name().to_owned()), draft.network_of()].into_iter().flatten();
+        let networks = owners.map(|owner| (Storage::Network(owner), false));
+        for (storage, writes) in mounted.chain(named).chain(networks) {
             let users = users.entry(storage).or_default();
             users.services.push(index);
             users.has_writer |= writes;
         }
     }
 
-    // Union-find. Volumes and named groups always connect their users. Equal or nested host paths
-    // do so only if one of the users writes.
+    // Union-find. Volumes, networks and named groups always connect their users. Equal or nested
+    // host paths do so only if one of the users writes.
     let mut parents = Vec::from_iter(0..drafts.len());
     for (storage, these) in &users {
         let Storage::Path(path) = storage else {
@@ -303,7 +307,7 @@ fn is_global(draft: &Draft) -> bool {
 
 /// Returns whether the file asks for tasks on several nodes: the service is global, or has more
 /// replicas than it allows on one node.
-fn is_spread(draft: &Draft) -> bool {
+pub fn is_spread(draft: &Draft) -> bool {
     let per_node = draft.task.placement.as_ref().map_or(0, |placement| placement.max_replicas);
     is_global(draft)
         || matches!(draft.spec.mode, Some(Mode::Replicated(mode)) if per_node > 0 && mode.replicas > per_node)

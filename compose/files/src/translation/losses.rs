@@ -7,16 +7,9 @@ use crate::{
     tree::Node,
 };
 
-/// Values with which a container behaves as without the field.
-const DEFAULTS: [(&str, &str); 4] =
-    [("cgroup", "private"), ("ipc", "private"), ("ipc", "shareable"), ("runtime", "runc")];
-
 pub fn check(tree: &Node, report: &mut Report) {
     for Unsupported { entry, field, why, instead } in unsupported(tree) {
-        let is_default =
-            DEFAULTS.contains(&(field.name(), entry.node.as_text().unwrap_or_default()));
         match field.under_up() {
-            UnderUp::Loss if is_default => {}
             UnderUp::Loss => report.lose(&entry, field.name(), why, instead),
             UnderUp::Harmless => report.change(&entry, format!("has no effect: {why}")),
             UnderUp::Unchanged | UnderUp::Translated(_) => {}

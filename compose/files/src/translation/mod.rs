@@ -5,6 +5,7 @@
 //! then make the final ones, and `starts`, `servers`, `payload_modes`, `updates` and `engines` add
 //! what a swarm needs to behave like Compose. `ipvs` and `traefik` adapt services to the swarm's
 //! kernels and to its proxy.
+//! `holders` stores the fields that a task cannot have.
 //! `record` and `inputs` compare the project with its last deployment.
 //! `report` collects what each step has to say, so a user sees all causes at once.
 
@@ -16,6 +17,7 @@ mod edit;
 mod engines;
 mod fields;
 mod groups;
+mod holders;
 mod images;
 mod in_place;
 mod inputs;
@@ -131,6 +133,8 @@ pub struct Context {
     pub project_network: ProjectNetwork,
     /// Whether each manager that can lead has at least this version.
     pub has_current_managers: bool,
+    /// Whether a manager that can lead would ignore holders, and ports on one address.
+    pub lacks_holders: bool,
     /// The folder whose paths the services mount, if they are not copied.
     pub in_place: Option<Folder>,
     /// The host names that containers have now, by the name of the service: those of Compose, or
@@ -302,7 +306,7 @@ impl ComposeProject {
             let Some(node) = edit::get_mut(&mut tree, &["services", key]) else { continue };
             fields::rewrite(service, node, report)?;
             let reach = networks::reach(&root, service, context)?;
-            ports::rewrite(&names::dns_label(&self.name, key), service, reach, node, report)?;
+            ports::rewrite(service, reach, node, context, report)?;
             restart::rewrite(service, awaited.contains(key), node, report)?;
         }
         fields::remove_unused_payloads(&services, &mut tree);
@@ -328,10 +332,13 @@ impl ComposeProject {
             draft.labels().insert(COMPOSE.into(), "true".into());
             fields::finish(draft);
             ports::close_those_of_protected_sites(draft, report);
+            ports::keep_in_place(draft);
             payload_modes::keep(stack, draft, context, report);
             anonymous::name(stack, draft, &earlier, context, report);
             volumes::check_host_paths(self, stack, draft, &earlier, context, report);
         }
+
+        holders::assign(self, &mut drafts, context, report)?;
 
         // Translate the mounts.
         volumes::inherit(&mut drafts, report)?;

@@ -147,6 +147,12 @@ pub fn is_on_host(service: &Entry) -> bool {
     service.node.get("network_mode").and_then(Node::as_text) == Some(HOST)
 }
 
+/// Returns the key of the service whose network this one joins, unless the user has dropped that.
+pub fn owner<'t>(service: &Entry<'t>, report: &Report) -> Option<&'t str> {
+    let mode = service.node.get("network_mode")?.as_text()?;
+    mode.strip_prefix("service:").filter(|_| !report.ignores("network_mode"))
+}
+
 /// Replaces `network_mode` by a network.
 pub fn rewrite_mode(
     stack: &str,
@@ -165,6 +171,10 @@ pub fn rewrite_mode(
         // A task without any network would be on the engine's bridge.
         "none" => {
             report.change(&mode, "becomes an internal network that no other service is on");
+            (names::dns_label(stack, &format!("{key}-none")), "internal")
+        }
+        // Only its holder is on this network. If a leader gave it none, it would reach nothing.
+        _ if owner(service, report).is_some() => {
             (names::dns_label(stack, &format!("{key}-none")), "internal")
         }
         "bridge" | "default" => {
@@ -198,6 +208,13 @@ pub fn join_proxy(
     report: &mut Report,
 ) {
     for draft in drafts.iter_mut().filter(|draft| is_routed(&draft.spec)) {
+        if draft.network_of().is_some() {
+            let cause = format!(
+                "it has no address of its own: move {HTTPS} to the service whose network it uses"
+            );
+            report.refuse(&draft.entry, cause);
+            continue;
+        }
         let is_on = |name: &str| draft.task.networks.iter().any(|network| network.target == name);
         // Without Skep's proxy, an external network is that of the user's own.
         let has_own_proxy =

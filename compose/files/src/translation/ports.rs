@@ -1,13 +1,25 @@
-//! Published ports. A swarm opens them on all addresses, so one for a single address is left out.
+//! Published ports. An engine opens those of a task on all addresses, so the ports for a single
+//! address go into a label, for the node's `skepd`.
 
-use std::{collections::HashSet, net::IpAddr};
+use std::{
+    collections::{BTreeSet, HashSet},
+    net::IpAddr,
+};
 
-use skep_objects::{https_route, service::is_ingress_port};
+use skep_objects::{
+    https_route,
+    labels::{LOCAL_PORTS, STICKY},
+    local_ports::{LocalPort, PORTS_MAX},
+    service::is_ingress_port,
+};
+use skep_proto::swarmkit::{PortConfig, port_config::Protocol};
 
 use super::{
+    Context,
     draft::Draft,
-    edit,
-    networks::{Reach, is_on_host},
+    edit, fields,
+    groups::{has_opted_out, is_spread},
+    networks::{self, Reach, is_on_host},
     report::Report,
 };
 use crate::{
@@ -16,12 +28,12 @@ use crate::{
     tree::Node,
 };
 
-/// Changes `node`, which is a copy of the service with the given name in the swarm.
+/// Changes `node`, which is a copy of `service`.
 pub fn rewrite(
-    name: &str,
     service: &Entry,
     reach: Reach,
     node: &mut Node,
+    context: &Context,
     report: &mut Report,
 ) -> Result<(), Error> {
     let Some(ports) = service.get("ports") else { return Ok(()) };
@@ -30,6 +42,11 @@ pub fn rewrite(
         edit::remove(node, &["ports"]);
         return Ok(());
     }
+    if let Some(owner) = networks::owner(service, report)
+        && ports.items()?.next().is_some()
+    {
+        report.refuse(&ports, format_args!("it uses the network of {owner}: move the ports there"));
+    }
     let Reach::Address(default_address) = reach else {
         let what = "they are not published, because all networks of the service are internal";
         report.note(&ports, what, "");
@@ -37,31 +54,74 @@ pub fn rewrite(
         return Ok(());
     };
 
-    let (mut kept, mut seen) = (Vec::new(), HashSet::new());
+    let (mut kept, mut seen, mut local) = (Vec::new(), HashSet::new(), BTreeSet::new());
     for entry in ports.items()? {
         let published = port::published(&entry)?;
-        let Some(first) = published.first() else { continue };
         match address(&entry)?.or(default_address).filter(|address| !address.is_unspecified()) {
             // Files name `0.0.0.0` and `[::]` in two entries.
             None if seen.insert(published.clone()) => kept.push(entry.node.clone()),
             None => {}
-            Some(address) if address.to_canonical().is_loopback() => {
-                let target = first.target_port;
-                let local = if first.published_port == 0 { target } else { first.published_port };
-                let what = format!(
-                    "port {target} is not published, because a swarm cannot limit it to {address}"
-                );
-                let instead = format!("reach it with 'skep port-forward {name} {local}:{target}'");
-                report.note(&entry, what, instead);
-            }
-            Some(address) => {
-                let why = format!("a swarm cannot limit port {} to {address}", first.target_port);
-                report.lose(&entry, "host_ip", &why, "remove the address to open it on all");
-            }
+            Some(address) => local.extend(on_address(&entry, address, &published, context, report)),
         }
     }
     edit::set(node, &["ports"], edit::list(&ports, kept));
+
+    if local.len() > PORTS_MAX {
+        return Err(ports.refuse(format_args!("more than {PORTS_MAX} ports on one address")));
+    }
+    if !local.is_empty() {
+        let text = Vec::from_iter(local.iter().map(LocalPort::to_string)).join(",");
+        fields::set_service_label(node, LOCAL_PORTS, edit::text(&ports, text))?;
+    }
     Ok(())
+}
+
+/// Returns the ports of an entry for one address, or none if they cannot be opened.
+fn on_address(
+    entry: &Entry,
+    address: IpAddr,
+    published: &[PortConfig],
+    context: &Context,
+    report: &mut Report,
+) -> Vec<LocalPort> {
+    let Some(first) = published.first() else { return Vec::new() };
+    let target = first.target_port;
+    let (why, instead) = if report.ignores("host_ip") {
+        report.lose(entry, "host_ip", "", "");
+        return Vec::new();
+    } else if context.lacks_holders {
+        ("a manager is stock or older", "upgrade all managers")
+    } else if first.published_port == 0 {
+        ("it has no number on the node", "write ADDRESS:PORT:TARGET")
+    } else if first.protocol() == Protocol::Sctp {
+        ("SCTP cannot be limited to one address", "remove the address to open it on all")
+    } else {
+        report.change(entry, format!("port {target} is open on {address} of the task's node"));
+        let local = |port: &PortConfig| {
+            Some(LocalPort {
+                address: (address, port.published_port.try_into().ok()?).into(),
+                target: port.target_port.try_into().ok()?,
+                is_udp: port.protocol() == Protocol::Udp,
+            })
+        };
+        return published.iter().filter_map(local).collect();
+    };
+
+    // The application still works without a port for its own machine.
+    let what = format!("port {target} is not open on {address}, because {why}");
+    if address.to_canonical().is_loopback() {
+        report.note(entry, what, instead);
+    } else {
+        report.lose(entry, "host_ip", &what, instead);
+    }
+    Vec::new()
+}
+
+/// Keeps a service with a port on one address on its node, where the clients of that port are.
+pub fn keep_in_place(draft: &mut Draft) {
+    if draft.label(LOCAL_PORTS).is_some() && !is_spread(draft) && !has_opted_out(draft) {
+        draft.labels().entry(STICKY.into()).or_insert_with(|| "true".into());
+    }
 }
 
 /// Publishes no port that leads past the password or the allowed addresses of a site.

@@ -20,6 +20,7 @@ fn is_server(draft: &Draft) -> bool {
     let mut mounts = draft.mounts.iter().map(|mounted| &mounted.mount);
     matches!(draft.spec.mode, Some(Mode::Replicated(_)))
         && !is_on_host(&draft.entry)
+        && draft.network_of().is_none()
         && !is_disposable(draft.spec.annotations.as_ref())
         && mounts.any(|mount| {
             mount.r#type() != Type::Tmpfs && writes_data(mount) && !is_docker_socket_mount(mount)

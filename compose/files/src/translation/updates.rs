@@ -1,6 +1,6 @@
 //! Lets the updates of a site start the new task first, so that no request fails.
 
-use skep_objects::{https::is_routed, labels::DRAIN_DELAY, readiness};
+use skep_objects::{holder, https::is_routed, labels::DRAIN_DELAY, readiness};
 use skep_proto::swarmkit::{
     UpdateConfig, mount::Type, port_config::PublishMode, service_spec::Mode,
     update_config::UpdateOrder,
@@ -54,6 +54,8 @@ fn obstacle(draft: &Draft) -> Option<String> {
     let reserved = draft.task.resources.as_ref().and_then(|all| all.reservations.as_ref());
     if let Some(mount) = written {
         Some(format!("two tasks must not write to {}; add :ro if it is only read", mount.target))
+    } else if draft.container.labels.contains_key(holder::LABEL) {
+        Some("two tasks must not share its devices or its guests".into())
     } else if is_on_host {
         Some("two tasks cannot have one port of a node".into())
     } else if draft.task.placement.as_ref().is_some_and(|placement| placement.max_replicas > 0) {

@@ -17,7 +17,7 @@ fn unsupported_fields_have_notes() {
             "compose.yaml:4: services.web.build: swarm mode does not build images; add --build, or push the image to a registry and set 'image' to it",
             "compose.yaml:5: services.web.container_name: the tasks of a service cannot share a name; use the service name to reach it",
             "compose.yaml:6: services.web.privileged: not supported in swarm mode; list the capabilities it needs in cap_add",
-            "compose.yaml:7: services.web.devices: not supported in swarm mode; a task cannot open a device, not even a mounted one; run this service with Docker Compose",
+            "compose.yaml:7: services.web.devices: not supported in swarm mode; a task cannot open a device, not even a mounted one; deploy the project with 'skep up'",
         ]
     );
 }

@@ -6,16 +6,16 @@
 mod deadline;
 mod display;
 mod follow;
-mod ingress;
 mod last_lines;
 mod lost_data;
+mod ports;
 
 pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
-    ingress::check_ingress,
     last_lines::{LastLines, print_last_lines},
+    ports::check_ports,
 };
 
 use std::time::Duration;
@@ -117,7 +117,7 @@ impl WaitOptions {
                 .await;
         }
         outcome?;
-        check_ingress(connection, std::slice::from_ref(service), &self.start()).await
+        check_ports(connection, std::slice::from_ref(service), &self.start()).await
     }
 
     async fn follow(

@@ -92,7 +92,7 @@ impl Ps {
                 "Status": status(service, &health),
                 "Verdict": verdict_word(&health),
                 "Nodes": nodes(service, &tasks, &names),
-                "Ports": ports::shown(published(service)),
+                "Ports": shown_ports(service),
                 "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
                 "Backup": backup(service, &backups),
                 "Updates": health.updates,
@@ -159,6 +159,14 @@ pub fn status(service: &Service, health: &ServiceHealth) -> String {
     } else {
         format!("{summary} ({running_tasks}/{desired_tasks})")
     }
+}
+
+fn shown_ports(service: &Service) -> String {
+    let local = skep_objects::local_ports::of_service(service).into_iter().map(|port| {
+        format!("{}->{}/{}", port.address, port.target, if port.is_udp { "udp" } else { "tcp" })
+    });
+    let published = Some(ports::shown(published(service))).filter(|text| !text.is_empty());
+    Vec::from_iter(published.into_iter().chain(local)).join(", ")
 }
 
 /// Returns a service's published ports, including those in mode `host`, which `service ls` omits.

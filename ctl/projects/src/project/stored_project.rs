@@ -73,7 +73,9 @@ impl StoredProject {
 
     /// Builds the part of a translation's context that comes from the stored project.
     pub fn context(&self) -> Context {
-        let Some(found) = &self.0 else { return Context::default() };
+        let Some(found) = &self.0 else {
+            return Context { lacks_holders: true, ..Context::default() };
+        };
         let mut record = found.record.clone().unwrap_or_default();
         if record.salt.is_empty() {
             record.salt = rand::random::<[u8; 16]>().to_vec().into();
@@ -86,6 +88,7 @@ impl StoredProject {
             record,
             volume_files: Some(lists.collect()),
             has_current_managers: found.changes_files,
+            lacks_holders: !found.has_holders,
             ipvs: found.ipvs.unwrap_or_default(),
             project_network: found.project_network.clone().unwrap_or_default(),
             has_plain_workers: found.has_plain_workers,

@@ -15,7 +15,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
-    wait::{Display, WaitOptions, check_ingress},
+    wait::{Display, WaitOptions},
 };
 use skep_ctl_services::certificate;
 use skep_deployer::{
@@ -337,7 +337,7 @@ async fn check_ports(
     }
     let wait = options.start();
     let services = wait.retry(async || list::services(connection, stack).await).await?;
-    check_ingress(connection, &services, &wait).await
+    skep_ctl_operations::wait::check_ports(connection, &services, &wait).await
 }
 
 /// Reports how a deployment has ended.

@@ -12,7 +12,7 @@ use skep_proto::skep::{GetPolicyRequest, UpdatePolicyRequest};
 /// Exceptions: bind=PATH, bind=PATH:ro, network=NAME, secret=NAME, config=NAME, volume=NAME,
 /// port=PORT, port=FIRST-LAST, host=NAME, capability=NAME, image=REPOSITORY, replicas=NUMBER,
 /// cpus=NUMBER, memory=SIZE, placement, sysctls, devices, log-drivers, subnets, aliases,
-/// proxy-labels, queries, discovery, registry=HOST:PORT, secret-driver=NAME.
+/// proxy-labels, queries, discovery, host-access, registry=HOST:PORT, secret-driver=NAME.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  skep stack allow shop network=proxy host=shop.example.org bind=/srv/shop"

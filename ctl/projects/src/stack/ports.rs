@@ -14,7 +14,7 @@ use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _}
 use skep_ctl_operations::task;
 use skep_ctl_services::container::listeners;
 use skep_deployer::content::listed;
-use skep_objects::{containers::is_running, https, task::created_at};
+use skep_objects::{containers::is_running, https, local_ports, task::created_at};
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, StackFile},
     swarmkit::{
@@ -95,6 +95,8 @@ fn ports(spec: &ServiceSpec) -> BTreeSet<u16> {
     let published = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let published = published.filter(|port| port.protocol() == Protocol::Tcp);
     let published = published.filter_map(|port| u16::try_from(port.target_port).ok());
+    let local = local_ports::of(spec).into_iter().filter(|port| !port.is_udp);
+    let published = published.chain(local.map(|port| port.target));
     published.chain(https::sites(spec).iter().map(|site| site.port(spec))).collect()
 }
 

@@ -91,6 +91,51 @@ services:
 }
 
 #[test]
+fn each_field_that_is_root_on_the_node_needs_the_exception_on_each_path() {
+    let daemon = with_users();
+    let write = |fields: &str| {
+        let all = "image: app:1, deploy: {update_config: {monitor: 1ms}}";
+        let all = if fields.starts_with("deploy") { "image: app:1" } else { all };
+        let file = format!("services:\n  vpn: {{image: app:1}}\n  web: {{{all}, {fields}}}");
+        daemon.write("compose.yaml", &file);
+    };
+    for fields in [
+        "devices: [/dev/dri]",
+        "device_cgroup_rules: ['c 1:3 r']",
+        "privileged: true",
+        "privileged: true, pre_start: [{command: migrate}]",
+        "gpus: all",
+        "deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}",
+        "runtime: nvidia",
+        "network_mode: 'service:vpn'",
+        "pid: host",
+        "ipc: host",
+        "uts: host",
+        "cgroup: host",
+        "userns_mode: host",
+        "labels: {skep.container: '{}'}",
+    ] {
+        write(fields);
+        check(&daemon, &[("deployer: skep up -q -p shop", "skep stack allow shop host-access")]);
+    }
+
+    write("privileged: true");
+    check(
+        &daemon,
+        &[
+            ("skep up -q -p shop", "exit 0"),
+            ("deployer: skep run shop_web id", "host-access"),
+            ("deployer: skep service update -d --env-add A=b shop_web", "host-access"),
+            ("skep up -q -p shop --ignore privileged", "exit 0"),
+            ("deployer: skep service rollback -d shop_web", "host-access"),
+            ("deployer: skep stack rollback -q -y shop", "host-access"),
+            ("skep stack allow shop host-access", "root on a node"),
+            ("deployer: skep up -q -p shop", "exit 0"),
+        ],
+    );
+}
+
+#[test]
 fn only_who_may_deploy_a_stack_reads_and_edits_its_files() {
     check(
         &with_users(),

@@ -56,6 +56,10 @@ fn label(spec: &mut ServiceSpec, key: &str, value: &str) {
     spec.annotations.as_mut().unwrap().labels.insert(key.to_owned(), value.to_owned());
 }
 
+fn hold(spec: &mut ServiceSpec, fields: &str) {
+    container(spec).labels.insert(skep_objects::holder::LABEL.to_owned(), fields.to_owned());
+}
+
 fn privileges(spec: &mut ServiceSpec) -> &mut swarmkit::Privileges {
     container(spec).privileges.get_or_insert_default()
 }
@@ -208,6 +212,9 @@ const ROWS: &[Row] = &[
             resource: Some(swarmkit::generic_resource::Resource::DiscreteResourceSpec(discrete)),
         });
     }),
+    ("host-access", |spec, _| hold(spec, r#"{"Privileged":true}"#)),
+    ("host-access", |spec, _| hold(spec, "{}")),
+    ("publishing port 5432", |spec, _| label(spec, "skep.local-ports", "127.0.0.1:5432:80")),
     ("NVIDIA", |spec, _| container(spec).env.push("NVIDIA_VISIBLE_DEVICES=all".to_owned())),
     ("sysctl", |spec, _| {
         drop(container(spec).sysctls.insert("net.core.somaxconn".to_owned(), "1".to_owned()))

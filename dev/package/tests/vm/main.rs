@@ -4,6 +4,7 @@
 mod application;
 mod encryption;
 mod guest;
+mod holders;
 mod over_ssh;
 mod reboots;
 #[path = "../support/mod.rs"]

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_client::containers::{self, FrameSender};
+use skep_objects::holder::is_holder;
 use skep_proto::skep::{
     ContainerCall,
     ContainerOperation::{
@@ -76,7 +77,7 @@ pub(super) fn routes() -> Router<Arc<Context>> {
 /// container, or is for a container of the paired engine, goes to `local`.
 async fn route(
     context: State<Arc<Context>>,
-    request: Request,
+    mut request: Request,
     operation: Operation,
 ) -> Result<Response, ApiError> {
     // Still encoded, as the paired engine needs it.
@@ -96,12 +97,34 @@ async fn route(
     };
     let mut response = match call {
         Some(call) => answer(&context, call, request).await?,
-        None => local::answer(context, request).await?,
+        None => {
+            if matches!(operation, Stats | StatPath | GetArchive | PutArchive | CreateExec) {
+                redirect_from_holder(&context, &id, &mut request).await?;
+            }
+            local::answer(context, request).await?
+        }
     };
     if response.extensions().get::<Hijacked>().is_some() {
         response.extensions_mut().insert(execs.open(&id));
     }
     Ok(response)
+}
+
+/// Sends a request for a holder of the paired engine to its real container.
+async fn redirect_from_holder(
+    context: &Context,
+    id: &str,
+    request: &mut Request,
+) -> Result<(), ApiError> {
+    let Some(engine) = &context.engine else { return Ok(()) };
+    let container = match engine.ask(engine::get(&format!("/containers/{id}/json"))).await {
+        Ok(container) if is_holder(&container) => container,
+        // The engine reports an unknown container in its own words.
+        _ => return Ok(()),
+    };
+    let action = request.uri().path().rsplit('/').next().unwrap_or_default();
+    let path = format!("/containers/{}/{action}", engine.working_container(&container).await?);
+    super::path::set(request, &path).map_err(|error| ApiError::bad_request(error.to_string()))
 }
 
 /// Answers what matches no route. A container that runs on another node is not reported as missing:

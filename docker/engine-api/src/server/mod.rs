@@ -18,6 +18,7 @@ mod execs;
 mod find;
 mod guard;
 mod headers;
+mod holders;
 mod info;
 mod list;
 mod local;

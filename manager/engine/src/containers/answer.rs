@@ -19,6 +19,7 @@ use skep_engine_api::server::{
     engine::{self, CONTAINER_HEADERS, Engine},
     error::ApiError,
 };
+use skep_objects::holder::is_holder;
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
     ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,
@@ -102,24 +103,27 @@ impl Answerer {
             return self.serve_images(images, sender).await;
         }
         if let Some(volume) = &command.volume {
+            let mut volume = volume.clone();
             // A dump runs a command in a container, so it needs the same checks as an exec.
             if volume.action() == Action::Dump {
-                let dump = volume.restic.clone().unwrap_or_default();
+                let dump = volume.restic.get_or_insert_default();
                 let exec = ContainerCall::new(&dump.task_id, Operation::CreateExec);
-                self.container(&exec, &dump.container_id).await?;
+                let container = self.container(&exec, &dump.container_id).await?;
+                container["Id"].as_str().unwrap_or_default().clone_into(&mut dump.container_id);
             }
-            self.volumes.answer(volume, sender, input).await?;
+            self.volumes.answer(&volume, sender, input).await?;
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
 
-        let container_id = &match command.container_id {
+        let given_id = match command.container_id {
             id if id.is_empty() && call.operation().is_for_one_off() => {
                 self.container_of_task(&call.task_id).await?
             }
             id => id,
         };
-        let container = self.container(&call, container_id).await?;
+        let container = self.container(&call, &given_id).await?;
+        let container_id = container["Id"].as_str().unwrap_or_default();
         let mut response = match call.operation() {
             Operation::Forward => {
                 return pipe(
@@ -198,8 +202,8 @@ impl Answerer {
         }
     }
 
-    /// Inspects the container. Fails unless it belongs to the call's task, and owns the exec that
-    /// the call names.
+    /// Inspects the container that the call reaches, given that of the task. Fails unless it belongs
+    /// to the call's task, and owns the exec that the call names.
     async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
         let container = self.inspect("containers", id).await?;
         if call.task_id.is_empty()
@@ -207,12 +211,37 @@ impl Answerer {
         {
             return Err(Status::permission_denied("the container is not that of the task"));
         }
+        let container = if is_holder(&container) {
+            self.behind_holder(call, container).await?
+        } else {
+            container
+        };
         if !call.exec_id.is_empty()
             && self.inspect("exec", &call.exec_id).await?["ContainerID"] != container["Id"]
         {
             return Err(Status::permission_denied("the exec is not one of the task"));
         }
         Ok(container)
+    }
+
+    /// Returns the container that a call for this holder reaches. The holder has the task's streams,
+    /// and the state of a task whose real container is gone.
+    async fn behind_holder(
+        &self,
+        call: &ContainerCall,
+        mut holder: Value,
+    ) -> Result<Value, Status> {
+        if matches!(call.operation(), Operation::Logs | Operation::Attach | Operation::Resize) {
+            return Ok(holder);
+        }
+        let id = match self.engine.working_container(&holder).await {
+            Ok(id) => id,
+            Err(_) if call.operation() == Operation::State => return Ok(holder),
+            Err(error) => return Err(Status::failed_precondition(error.to_string())),
+        };
+        let mut real = self.inspect("containers", &id).await?;
+        real["NetworkSettings"] = holder["NetworkSettings"].take();
+        Ok(real)
     }
 
     /// Looks up the ID of a task's container at the engine. The managers learn the ID only when the
@@ -224,7 +253,9 @@ impl Answerer {
         let filters = format!("%7B%22label%22:[%22{TASK_LABEL}%3D{task_id}%22]%7D");
         let request = engine::get(&format!("/containers/json?all=1&filters={filters}"));
         let found = self.engine.ask(request).await.map_err(failed)?;
-        let id = found[0]["Id"].as_str().map(str::to_owned);
+        // A real container is newer than its holder, and so is listed first.
+        let own = found.as_array().and_then(|all| all.last());
+        let id = own.and_then(|container| container["Id"].as_str()).map(str::to_owned);
         id.ok_or_else(|| Status::not_found("the task has no container"))
     }
 

@@ -30,7 +30,9 @@ use skep_node::{
     daemon::{Daemon, State},
     node::{Node, NodeFiles},
 };
-use skep_proto::skep::{ContainerAccess, NodeCommand, NodeReport, OverlayPlan, OverlayReport};
+use skep_proto::skep::{
+    ContainerAccess, LocalPorts, NodeCommand, NodeReport, OverlayPlan, OverlayReport,
+};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -39,6 +41,7 @@ pub use self::request::checked_id;
 use crate::{
     images::Images,
     local_engine::EngineConfig,
+    local_ports,
     machine::Machine,
     overlays,
     pace::Pace,
@@ -100,11 +103,15 @@ fn serve(
     let (report, reports) = watch::channel(NodeReport {
         access: access.into(),
         overlays: can_probe.then(OverlayReport::default),
+        local_ports: Some(LocalPorts::default()),
         ..Default::default()
     });
     let lost_address = report_lost_address(daemon.address.watch(), report.clone());
     let (plan, plans) = watch::channel(OverlayPlan::default());
     let probes = overlays::run(engine.clone(), plans, report.clone());
+    let (ports, wanted_ports) = watch::channel(LocalPorts::default());
+    let forwarding =
+        local_ports::run(engine.clone(), state_dir.to_owned(), wanted_ports, report.clone());
     let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
     let site_checks = {
         let (proxy, report) = (proxy.clone(), report.clone());
@@ -128,6 +135,10 @@ fn serve(
             requested.activate();
         }
         if command.wants_samples {
+            return async {}.boxed();
+        }
+        if let Some(next) = command.local_ports.take() {
+            ports.send_replace(next);
             return async {}.boxed();
         }
         if let Some(next) = command.overlays.take() {
@@ -158,6 +169,7 @@ fn serve(
             links,
             lost_address,
             probes,
+            forwarding,
             site_checks,
             published_ports::run(report.clone()),
             registry,

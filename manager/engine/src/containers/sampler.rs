@@ -10,6 +10,7 @@ use skep_engine_api::server::{
     engine::{Engine, get},
     error::ApiError,
 };
+use skep_objects::holder::is_holder;
 use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
 use tokio::{
     net::UnixStream,
@@ -97,6 +98,7 @@ pub async fn run(
                 proxy_shared_address: old.proxy_shared_address.take(),
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
+                local_ports: old.local_ports.take(),
                 lost_address: old.lost_address.take(),
                 serves_images: old.serves_images,
                 samples_slowly: !pace.is_active(),
@@ -157,8 +159,8 @@ impl Sampler {
         let known = self.folders.take();
         let listed = self.list(report).await?;
 
-        // Fetch the counters of all task containers.
-        let containers = listed.as_array().into_iter().flatten();
+        // Fetch the counters of all containers in which tasks work.
+        let containers = listed.as_array().into_iter().flatten().filter(|one| !is_holder(one));
         let requests: Vec<_> = containers
             .filter_map(|one| {
                 let (id, task_id) = (one["Id"].as_str()?, one["Labels"][TASK_LABEL].as_str()?);

@@ -44,6 +44,8 @@ struct Membership {
     has_unlimited_logs: bool,
     /// Whether the last pairing request reported that the machine lacks IPVS.
     lacks_ipvs: bool,
+    /// The holder's folder in the last pairing request.
+    holder_folder: String,
 }
 
 /// Makes the engine follow the daemon.
@@ -213,14 +215,19 @@ impl Follower {
         let has_unlimited_logs = pair::has_unlimited_logs(info, &mut self.dockerd).await;
         self.ipvs.update(self.dockerd).await;
         let lacks_ipvs = self.ipvs.is_missing();
+        let holder = pair::holder_for_tasks(&self.config, &self.daemon.config().state_dir).await;
+        let holder_folder = holder.unwrap_or_default();
         let is_same_request = is_same_engine
+            && membership.holder_folder == holder_folder
             && membership.has_unlimited_logs == has_unlimited_logs
             && membership.lacks_ipvs == lacks_ipvs;
         (membership.has_unlimited_logs, membership.lacks_ipvs) = (has_unlimited_logs, lacks_ipvs);
+        membership.holder_folder.clone_from(&holder_folder);
 
         let mut request = PairRequest {
             engine_node_id: id.clone(),
             api_socket,
+            holder_folder,
             is_new: membership.is_new,
             has_unlimited_logs,
             lacks_ipvs,

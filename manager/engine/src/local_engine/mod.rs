@@ -47,7 +47,8 @@ use tracing::warn;
 
 use self::{follower::Follower, problem::Problem};
 use crate::{
-    containers, machine::Machine, pace::Pace, plugins::EnginePlugins, published_ports::Dockerd,
+    containers, holders, machine::Machine, pace::Pace, plugins::EnginePlugins,
+    published_ports::Dockerd,
 };
 
 /// Interval for noticing that an engine was reset or joined another swarm.
@@ -103,6 +104,7 @@ pub fn start(
                 tokio::select! {
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
+                    () = holders::remove_orphans(&socket) => None,
                     () = pace.follow(&socket) => None,
                 }
             }

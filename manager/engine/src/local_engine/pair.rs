@@ -1,6 +1,6 @@
 //! Asks the leader to pair the daemon with its engine.
 
-use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, time::Duration};
+use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use skep_ca::{NodeKey, pairing_proof};
 use skep_host::spawn_blocking;
@@ -9,7 +9,7 @@ use skep_node::{
     node::{Node, chain},
 };
 use skep_proto::{
-    pairing::{SOCKET_LABEL, UNLIMITED_LOGS_LABEL, is_pair, label},
+    pairing::{HOLDER_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL, is_pair, label},
     skep::{PairRequest, pairing_client::PairingClient},
     swarmkit,
 };
@@ -22,7 +22,7 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
-use crate::published_ports::Dockerd;
+use crate::{holders, published_ports::Dockerd};
 
 /// Timeout for the call, which is one write.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,6 +70,7 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
     Some(own.zip(engine).is_some_and(|(daemon, engine)| {
         is_pair(daemon, engine)
             && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
+            && label(engine, HOLDER_LABEL).unwrap_or("") == request.holder_folder
             && label(engine, UNLIMITED_LOGS_LABEL).is_some() == request.has_unlimited_logs
             && skep_objects::ipvs::is_missing_on(engine) == request.lacks_ipvs
             && label(engine, skep_proto::pairing::DATA_PATH_LABEL).unwrap_or("")
@@ -99,10 +100,23 @@ pub async fn proof(engine: &EngineInfo, daemon_id: &str) -> Result<Vec<u8>, Prob
         .map_err(|error| failed(chain(&error)))
 }
 
-/// Returns the path of the daemon's socket, if the engine sees the socket at that path. That may
-/// not be so if either runs in a container, and the engine rejects tasks that mount a missing path.
+/// Returns the path of the daemon's socket, if the engine sees it.
 pub async fn socket_for_tasks(config: &EngineConfig) -> Option<String> {
-    let path = fs::canonicalize(config.api_socket.as_ref()?).await.ok()?.to_str()?.to_owned();
+    as_engine_sees(config, config.api_socket.as_ref()?).await
+}
+
+/// Installs the holder, and returns its folder if the engine sees it.
+pub async fn holder_for_tasks(config: &EngineConfig, state_dir: &Path) -> Option<String> {
+    let (state_dir, socket) = (state_dir.to_owned(), config.socket.clone());
+    let folder = spawn_blocking(move || holders::install(&state_dir, &socket)).await.ok()?;
+    let folder = folder.inspect_err(|error| tracing::warn!(%error, "cannot install the holder"));
+    as_engine_sees(config, &folder.ok()?).await
+}
+
+/// Returns the path without links, if the engine sees the same file there. That may not be so if
+/// either runs in a container, and the engine rejects tasks that mount a missing path.
+async fn as_engine_sees(config: &EngineConfig, path: &Path) -> Option<String> {
+    let path = fs::canonicalize(path).await.ok()?.to_str()?.to_owned();
     let own = fs::metadata(&path).await.ok()?;
     let pid = UnixStream::connect(&config.socket).await.ok()?.peer_cred().ok()?.pid()?;
     let is_visible = match fs::metadata(format!("/proc/{pid}/root{path}")).await {

@@ -12,7 +12,10 @@ use futures::future::join_all;
 use serde_json::Value;
 use skep_engine_api::server::engine::{self, Engine};
 use skep_host::errln;
-use skep_objects::stop_time::{self, ENGINE_DEFAULT, StopTime};
+use skep_objects::{
+    holder::HELD_BY_LABEL,
+    stop_time::{self, ENGINE_DEFAULT, StopTime},
+};
 use skep_proto::skep::{
     GetStatusRequest, PrepareShutdownRequest, PrepareShutdownResponse, daemon_client::DaemonClient,
 };
@@ -86,11 +89,13 @@ async fn connect(control: &Path) -> Option<(DaemonClient<Channel>, PathBuf)> {
     (!status.engine_socket.is_empty()).then(|| (daemon, status.engine_socket.into()))
 }
 
+/// Lists the containers that tasks have started. A holder stops its real container in its turn.
 async fn task_containers(engine: &Engine) -> anyhow::Result<Vec<Value>> {
     let listed = engine.ask(engine::get("/containers/json")).await?;
     let containers = listed.as_array().into_iter().flatten();
     Ok(containers
         .filter(|container| container["Labels"][TASK_LABEL].is_string())
+        .filter(|container| container["Labels"][HELD_BY_LABEL].is_null())
         .cloned()
         .collect())
 }

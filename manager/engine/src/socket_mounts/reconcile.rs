@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
+use skep_objects::holder::is_mount_of_holder;
 use skep_proto::skep::SocketMount;
 use tracing::info;
 
@@ -17,8 +18,12 @@ use super::{
 pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
-/// Whether a container mounts one of the sockets, or the folder of the engine's.
+/// Whether a container mounts one of the sockets, or the folder of the engine's. A holder keeps
+/// the engine's own socket, so that it works while the daemon is down.
 pub fn mounts_socket(container: &Container, sockets: &Sockets) -> bool {
+    if container.bind_mounts().any(|mount| is_mount_of_holder(&mount.source, &mount.destination)) {
+        return false;
+    }
     let mut sources = container.bind_mounts().map(|mount| &mount.source);
     sources.any(|source| sockets.side_at(source).is_some() || sockets.is_engines_folder(source))
 }

@@ -19,7 +19,7 @@ const FOLDERS_MAX: usize = 100;
 pub struct Mount {
     /// The volume's name. Empty for other kinds of mount.
     pub name: String,
-    destination: String,
+    pub destination: String,
     pub source: PathBuf,
     #[serde(rename = "RW")]
     pub is_writable: bool,
@@ -43,7 +43,7 @@ pub(super) async fn with_files(
     engine_folder: &Path,
 ) -> Vec<AnonymousVolume> {
     let mut found: Vec<(AnonymousVolume, PathBuf)> = Vec::new();
-    for container in containers {
+    for container in containers.iter().filter(|container| !container.is_holder()) {
         let Some(task_id) = container.task_id() else { continue };
         for mount in container.mounts.iter().flatten().filter(|mount| is_anonymous(&mount.name)) {
             // Some engines leave the folder of a volume out of their list.

@@ -17,7 +17,7 @@ use skep_engine_api::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };
-use skep_objects::data_names;
+use skep_objects::{data_names, holder::is_mount_of_holder};
 use skep_proto::skep::ImageVolumes;
 use tonic::Status;
 
@@ -88,6 +88,14 @@ impl Container {
 
     pub fn is_task(&self) -> bool {
         self.task_id().is_some()
+    }
+
+    /// A holder has the mounts of its real container, and never uses them.
+    pub fn is_holder(&self) -> bool {
+        self.mounts
+            .iter()
+            .flatten()
+            .any(|it| is_mount_of_holder(&it.source, it.destination.as_ref()))
     }
 
     pub fn task_id(&self) -> Option<&str> {

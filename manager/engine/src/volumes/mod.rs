@@ -10,7 +10,7 @@ pub(crate) mod anonymous;
 mod backups;
 mod commands;
 mod commit;
-mod docker;
+pub mod docker;
 mod host_paths;
 mod inventory;
 mod kept;

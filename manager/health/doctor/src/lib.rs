@@ -23,6 +23,7 @@ mod https;
 mod image_updates;
 mod images;
 mod ipvs;
+mod local_ports;
 mod machines;
 mod managers;
 mod metrics;
@@ -157,6 +158,7 @@ const CHECKS: &[Check] = &[
     https::host_names,
     https::routes,
     published_ports::published_ports,
+    local_ports::closed_ports,
     sites::sites,
     proxies::options,
     proxies::shared_addresses,

@@ -7,9 +7,9 @@ use skep_control::control::{errors::ControlError, wanted};
 use skep_objects::node::{desired_role, is_paired_daemon};
 use skep_proto::{
     pairing::{
-        DAEMON_LABEL, DATA_PATH_LABEL, ENGINE_LABEL, NO_IPVS_LABEL, PLACEMENT_ROLE_LABEL,
-        SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair, label, labels_mut,
-        partner_id,
+        DAEMON_LABEL, DATA_PATH_LABEL, ENGINE_LABEL, HOLDER_LABEL, NO_IPVS_LABEL,
+        PLACEMENT_ROLE_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine,
+        is_pair, label, labels_mut, partner_id,
     },
     skep::PairRequest,
     swarmkit::{Node, NodeRole, Service, node_status::State},
@@ -21,6 +21,8 @@ use super::labels::{self, partner};
 
 /// The longest path of a unix socket.
 const SOCKET_PATH_BYTES_MAX: usize = 108;
+/// The longest path that Linux resolves.
+const FOLDER_PATH_BYTES_MAX: usize = 4096;
 
 /// Pairs the daemon with the engine that it names, and ends earlier pairs of both.
 pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), ControlError> {
@@ -36,6 +38,13 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     if socket.is_some_and(|path| !path.starts_with('/') || path.len() > SOCKET_PATH_BYTES_MAX) {
         return Err(ControlError::argument(format!(
             "the socket needs an absolute path of at most {SOCKET_PATH_BYTES_MAX} bytes"
+        )));
+    }
+
+    let holder = Some(request.holder_folder.as_str()).filter(|path| !path.is_empty());
+    if holder.is_some_and(|path| !path.starts_with('/') || path.len() > FOLDER_PATH_BYTES_MAX) {
+        return Err(ControlError::argument(format!(
+            "the holder's folder needs an absolute path of at most {FOLDER_PATH_BYTES_MAX} bytes"
         )));
     }
 
@@ -55,6 +64,7 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     labels::set(&mut daemon, ENGINE_LABEL, Some(&engine.id));
     labels::set(&mut engine, DAEMON_LABEL, Some(&daemon.id));
     labels::set(&mut engine, SOCKET_LABEL, socket);
+    labels::set(&mut engine, HOLDER_LABEL, holder);
     labels::set(&mut engine, UNLIMITED_LOGS_LABEL, request.has_unlimited_logs.then_some("true"));
     labels::set(&mut engine, NO_IPVS_LABEL, request.lacks_ipvs.then_some("true"));
     let data_path = request.data_path_ip.parse().ok().map(|ip: IpAddr| ip.to_string());

@@ -3,10 +3,10 @@
 use skep_objects::node::{desired_role, is_engine, is_paired_daemon};
 use skep_proto::{
     pairing::{
-        DAEMON_LABEL, DATA_PATH_LABEL, ENGINE_LABEL, IMAGES_LABEL, IS_LABEL, IS_NOT_LABEL, MANAGER,
-        NO_IPVS_LABEL, OWN_PORT_LABEL, PLACEMENT_ROLE_LABEL, ROLE_LABEL, SOCKET_LABEL,
-        UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair, is_placed_as_worker, label,
-        labels_mut, partner_id, placement_role,
+        DAEMON_LABEL, DATA_PATH_LABEL, ENGINE_LABEL, HOLDER_LABEL, IMAGES_LABEL, IS_LABEL,
+        IS_NOT_LABEL, MANAGER, NO_IPVS_LABEL, OWN_PORT_LABEL, PLACEMENT_ROLE_LABEL, ROLE_LABEL,
+        SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine, is_pair,
+        is_placed_as_worker, label, labels_mut, partner_id, placement_role,
     },
     role_constraint::Form,
     swarmkit::{Node, NodeRole},
@@ -56,6 +56,7 @@ pub fn update_pair(tx: &mut Tx, id: &str) -> Result<(), StoreError> {
             SOCKET_LABEL,
             OWN_PORT_LABEL,
             IMAGES_LABEL,
+            HOLDER_LABEL,
             DATA_PATH_LABEL,
             NO_IPVS_LABEL,
             UNLIMITED_LOGS_LABEL,

@@ -1,6 +1,6 @@
 //! Adds the values to a task that an engine needs to create its container, but that the stored spec
-//! lacks: the daemon's socket, a pull token, the stop time and the host name. [`super::sent_task`]
-//! decides when they are sent.
+//! lacks: the daemon's socket, a pull token, a holder, the stop time and the host name.
+//! [`super::sent_task`] decides when they are sent.
 
 use skep_objects::{
     host_names,
@@ -10,7 +10,7 @@ use skep_objects::{
 use skep_proto::{pairing::mounts_docker_socket, swarmkit::Task};
 use skep_store::Tables;
 
-use super::docker_socket;
+use super::{docker_socket, holder};
 
 /// Whether the task may get additions. This depends only on what never changes: its spec, and
 /// the labels that its service had when it was created.
@@ -18,12 +18,14 @@ pub fn apply_to(task: &Task) -> bool {
     task.spec.as_deref().is_some_and(|spec| {
         mounts_docker_socket(spec) || Name::of_task(spec).is_some() || StopTime::of(spec).is_some()
     }) || host_names::of_task(task).is_some()
+        || skep_objects::holder::is_needed(task.spec.as_deref())
 }
 
 /// Writes the additions into the task's spec.
 pub fn add(tables: &Tables, task: &mut Task) {
     docker_socket::redirect(tables, task);
     add_pull_token(tables, task);
+    holder::wrap(tables, task);
     add_stop_time(task);
     if let Some(name) = host_names::of_task(task)
         && let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut())

@@ -32,6 +32,7 @@ mod engine_probe;
 mod fan_out;
 mod forwarders;
 mod gossip_contacts;
+mod holder;
 mod key_steps;
 mod leadership;
 mod listening_time;

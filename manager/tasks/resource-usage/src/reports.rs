@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use skep_objects::{containers::reporter, node::has_no_engine};
 use skep_proto::{
     pairing::partner_id,
-    skep::{ContainerAccess, KeptData, MachineReport, NodeReport, ResourceUsage},
+    skep::{ContainerAccess, KeptData, LocalPort, MachineReport, NodeReport, ResourceUsage},
     swarmkit::{Node, Task},
 };
 use skep_store::Tables;
@@ -33,6 +33,9 @@ const OVERLAY_FAILURES_MAX: usize = 64;
 const LOGS_MAX: usize = 10;
 /// The maximum length of an ID in a report. No real ID is this long.
 const ID_BYTES_MAX: usize = 64;
+/// Limits on the ports on one address of a node, and on the texts of each.
+const LOCAL_PORTS_MAX: usize = 10_000;
+const LOCAL_PORT_BYTES_MAX: usize = 512;
 /// The longest text that is kept of a report.
 const TEXT_CHARS_MAX: usize = 300;
 
@@ -63,6 +66,12 @@ impl Reports {
             }
             reported.volumes.shrink_to_fit();
             bound_kept(&mut reported.kept);
+        }
+        if let Some(local) = &mut report.local_ports {
+            let texts =
+                |port: &LocalPort| port.service_id.len() + port.port.len() + port.error.len();
+            local.ports.retain(|port| texts(port) <= LOCAL_PORT_BYTES_MAX);
+            local.ports.truncate(LOCAL_PORTS_MAX);
         }
         report.anonymous_volumes.retain(|volume| volume.task_id.len() <= ID_BYTES_MAX);
         report.anonymous_volumes.truncate(VOLUMES_MAX);

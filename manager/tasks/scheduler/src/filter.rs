@@ -5,7 +5,9 @@
 //! are evaluated once for each node and group of tasks. The others depend on the tasks on the node,
 //! and are evaluated again after every placement.
 
-use skep_objects::{cluster_volumes::IN_USE, engine_fields::has_engine, swarm_images::can_pull};
+use skep_objects::{
+    cluster_volumes::IN_USE, engine_fields::has_engine, holder, swarm_images::can_pull,
+};
 use skep_proto::swarmkit::Node;
 
 use super::{
@@ -32,6 +34,8 @@ pub enum Filter {
     EngineVersion,
     /// The node can pull the image, if that is stored on the managers.
     SwarmImage,
+    /// The node has the holder's program, if the task needs one.
+    Holder,
     /// The task's ports are free on the node.
     HostPorts,
     /// The node runs fewer tasks of the service than the limit per node.
@@ -47,7 +51,7 @@ pub enum Filter {
 
 impl Filter {
     /// Every filter, in order.
-    pub const ALL: [Filter; 12] = [
+    pub const ALL: [Filter; 13] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Plugins,
@@ -55,6 +59,7 @@ impl Filter {
         Filter::Platform,
         Filter::EngineVersion,
         Filter::SwarmImage,
+        Filter::Holder,
         Filter::HostPorts,
         Filter::MaxReplicas,
         Filter::Volumes,
@@ -71,6 +76,7 @@ impl Filter {
             | Filter::Platform
             | Filter::EngineVersion
             | Filter::SwarmImage
+            | Filter::Holder
             | Filter::Ingress => true,
             Filter::Ready
             | Filter::Resources
@@ -91,6 +97,7 @@ impl Filter {
             Filter::Platform => "platform",
             Filter::EngineVersion => "engine-version",
             Filter::SwarmImage => "swarm-image",
+            Filter::Holder => "holder",
             Filter::HostPorts => "host-ports",
             Filter::MaxReplicas => "max-replicas",
             Filter::Volumes => "volumes",
@@ -112,6 +119,7 @@ impl Filter {
             Filter::Platform => format!("unsupported platform on {count} {nodes}"),
             Filter::EngineVersion => format!("Docker Engine too old on {count} {nodes}"),
             Filter::SwarmImage => format!("no skepd that serves the image on {count} {nodes}"),
+            Filter::Holder => format!("no current skepd on {count} {nodes}"),
             Filter::HostPorts => format!("host-mode port already in use on {count} {nodes}"),
             Filter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Filter::VolumeUse => IN_USE.to_owned(),
@@ -143,6 +151,7 @@ impl Filter {
             Filter::Platform => platform_matches(&requirements.platforms, node.object()),
             Filter::EngineVersion => has_engine(node.object(), requirements.min_engine),
             Filter::SwarmImage => !requirements.has_swarm_image || can_pull(node.object()),
+            Filter::Holder => !requirements.needs_holder || holder::runs_on(node.object()),
             Filter::HostPorts => node.ports_free(&requirements.ports),
             Filter::MaxReplicas => {
                 requirements.max_replicas == 0 || u64::from(of_service) < requirements.max_replicas

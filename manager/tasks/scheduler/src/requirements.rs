@@ -1,7 +1,7 @@
 //! The requirements of a task for its node, extracted once for all tasks of a spec.
 
 use skep_objects::{
-    cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, swarm_images::Name,
+    cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, holder, swarm_images::Name,
     volume_groups::Owner, volumes::spec_name,
 };
 use skep_proto::{
@@ -113,6 +113,8 @@ pub struct Requirements {
     pub min_engine: u32,
     /// Whether the managers keep the image.
     pub has_swarm_image: bool,
+    /// Whether the task has fields that need a holder.
+    pub needs_holder: bool,
     /// Plugins of the engine.
     pub plugins: Vec<RequiredPlugin>,
     /// Labels to spread the tasks over, outermost first.
@@ -163,6 +165,7 @@ impl Requirements {
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
             min_engine: 0,
             has_swarm_image: spec.and_then(Name::of_task).is_some(),
+            needs_holder: holder::is_needed(spec),
             plugins: plugins(spec, container, networks),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
             cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),

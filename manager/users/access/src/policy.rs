@@ -40,9 +40,11 @@ pub enum Feature {
     Queries,
     /// The discovery socket, which shows all stacks.
     Discovery,
+    /// Devices, `privileged`, and the other fields that need a holder.
+    HostAccess,
 }
 
-const FEATURES: [(Feature, &str); 9] = [
+const FEATURES: [(Feature, &str); 10] = [
     (Feature::Placement, "placement"),
     (Feature::Sysctls, "sysctls"),
     (Feature::Devices, "devices"),
@@ -52,6 +54,7 @@ const FEATURES: [(Feature, &str); 9] = [
     (Feature::ProxyLabels, "proxy-labels"),
     (Feature::Queries, "queries"),
     (Feature::Discovery, "discovery"),
+    (Feature::HostAccess, "host-access"),
 ];
 
 /// One exception.

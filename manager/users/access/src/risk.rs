@@ -4,7 +4,7 @@ use std::path::{Component, Path};
 
 use skep_store::Kind;
 
-use crate::policy::Exception;
+use crate::policy::{Exception, Feature};
 
 /// Paths with sockets, devices or keys. A read-only mount does not protect these.
 const READABLE_AS_ROOT: &[&str] = &[
@@ -44,6 +44,7 @@ impl Exception {
             Exception::Bind { path, is_read_only } => is_root_path(Path::new(path), *is_read_only),
             Exception::Shared(Kind::Network, name) => name == "host",
             Exception::Capability(name) => ROOT_CAPABILITIES.contains(&name.as_str()),
+            Exception::Feature(Feature::HostAccess) => true,
             Exception::SecretDriver(_) => {
                 return Some(format!("with {self}, deployers can ask for all that the driver has"));
             }
@@ -79,7 +80,7 @@ mod tests {
     fn only_exceptions_that_amount_to_root_have_a_warning() {
         let warns = |text: &str| text.parse::<Exception>().unwrap().warning().is_some();
         let root = "bind=/:ro bind=/var//run/docker.sock:ro bind=/etc/cron.d bind=/srv/../etc \
-                    bind=/home/a network=host capability=cap_sys_admin";
+                    bind=/home/a network=host capability=cap_sys_admin host-access";
         let others =
             "bind=/srv/shop bind=/etc/localtime:ro bind=/runner bind=/home/a/site network=proxy";
         root.split(' ').for_each(|text| assert!(warns(text), "{text}"));

@@ -126,6 +126,13 @@ settings! {
         without_skep: "may run on an older engine",
     }
 
+    LOCAL_PORTS = "skep.local-ports", local_ports: Vec<crate::local_ports::LocalPort> = crate::local_ports::parse {
+        help: "Ports that are open on one address of the task's node, such as 127.0.0.1:8080:80; \
+            set by skep up",
+        form: Named("ADDRESS:PORT:TARGET[/udp],…"),
+        without_skep: "lose their ports on one address",
+    }
+
     LOCAL_DATA = LOCAL_DATA_LABEL, local_data: () = parse::local_data {
         help: "Let tasks move without their local data",
         form: Named("disposable"),

@@ -6,6 +6,8 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{host_paths::HostPath, quote::bare};
 use skep_proto::skep::found_paths::State::{self, Filled, Missing};
 
+const CONNECT_DEVICE: &str = "connect the device, or load its driver";
+
 /// A node's answer about a task's host paths, or why there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -76,7 +78,9 @@ pub fn on_one_node(paths: &[HostPath], had: &[String], here: &Host, others: &[Ho
     for (index, HostPath { path, may_create, .. }) in here.missing(paths) {
         let with_data = names(others, |host| host.state(index) == Some(Filled));
         let silent = names(others, |host| host.answer == Answer::Silent);
-        let why = if had.contains(path) {
+        let why = if is_device(path) && !may_create {
+            format!("which {name} lacks; {CONNECT_DEVICE}")
+        } else if had.contains(path) {
             format!("which {name} has had, and lacks now; mount its disk, or create it there")
         } else if !may_create {
             format!("which {name} lacks; create it there")
@@ -137,11 +141,18 @@ pub fn choose(paths: &[HostPath], hosts: &[Host]) -> Verdict {
             path,
             "or another one, which every engine has rejected; create it on a node or install skepd there, and deploy again",
         ),
+        (None, None) if !nowhere.is_empty() && is_device(path) => {
+            wait(path, &format!("which no node has; {CONNECT_DEVICE}"))
+        }
         (None, None) if !nowhere.is_empty() && !may_create => {
             wait(path, "which no node has; create it on the node that should run the task")
         }
         (None, None) => wait(path, "and its others, which are not on one node; copy them to one"),
     }
+}
+
+fn is_device(path: &str) -> bool {
+    path.starts_with("/dev/")
 }
 
 fn may_be_on(other: &str, here: &str) -> String {

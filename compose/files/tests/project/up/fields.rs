@@ -1,7 +1,7 @@
 //! Restarts, ports, names, and what a swarm cannot do.
 
 use skep_compose::Context;
-use skep_objects::labels::{COMPOSE, HTTPS, MIN_ENGINE};
+use skep_objects::labels::{COMPOSE, HTTPS, LOCAL_PORTS, MIN_ENGINE, STICKY};
 use skep_proto::swarmkit::{restart_policy::RestartCondition, service_spec::Mode};
 
 use super::{Up, assert_lines};
@@ -52,11 +52,17 @@ fn no_port_is_opened_wider_than_the_file_says() {
 - {target: 1, host_ip: '::1'}
 - 10.0.0.1:53:53",
     );
-    assert_lines(&files.refusals(&Context::default()), &["compose.yaml:9: services.web.ports"]);
-    let up = files.up_with(&Context { ignored: vec!["host_ip".into()], ..Context::default() });
+    let up = files.up();
     let ports = &up.spec("web").endpoint.as_ref().unwrap().ports;
     assert_eq!(Vec::from_iter(ports.iter().map(|port| port.target_port)), [80]);
-    assert_lines(&up.notes, &["'skep port-forward shop_web 15432:5432'", "port 1 is not"]);
+    assert_eq!(up.label("web", LOCAL_PORTS), Some("10.0.0.1:53:53,127.0.0.1:15432:5432"));
+    assert_eq!(up.label("web", STICKY), Some("true"));
+    assert_lines(&up.notes, &["port 1 is not open on ::1, because it has no number"]);
+
+    let mixed = Context { lacks_holders: true, ..Context::default() };
+    assert_lines(&files.refusals(&mixed), &["compose.yaml:9: services.web.ports"]);
+    let up = files.up_with(&Context { ignored: vec!["host_ip".into()], ..Context::default() });
+    assert_eq!(up.label("web", LOCAL_PORTS), None);
 }
 
 #[test]
@@ -101,22 +107,20 @@ fn a_site_joins_the_proxy_without_an_alias() {
 #[test]
 fn all_losses_are_refused_at_once_unless_they_are_accepted() {
     let files = service(
-        "privileged: true
-devices: [/dev/a]
+        "cpuset: '0'
 cpu_shares: 2
-ipc: private
-network_mode: service:vpn
+ipc: service:db
+network_mode: container:vpn
 security_opt: [apparmor=mine]",
     );
-    let lines = ["4: services.web.privileged", "5: services.web.devices", ":8: ", ":9: "];
+    let lines = ["4: services.web.cpuset", ":6: ", ":7: ", ":8: "];
     assert_lines(&files.refusals(&Context::default()), &lines);
-    let ignored =
-        ["privileged", "devices", "network_mode", "security_opt"].map(String::from).into();
+    let ignored = ["cpuset", "ipc", "network_mode", "security_opt"].map(String::from).into();
     let up = files.up_with(&Context { ignored, ..Context::default() });
     assert_lines(&up.warnings, &[]);
     assert_lines(
         &up.changes[1..],
-        &["--ignore", "--ignore", "has no effect", "--ignore", "--ignore"],
+        &["--ignore", "has no effect", "--ignore", "--ignore", "--ignore"],
     );
 }
 

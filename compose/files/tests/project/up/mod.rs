@@ -7,6 +7,7 @@ mod data;
 mod edits;
 mod fields;
 mod histories;
+mod holders;
 mod inputs;
 mod ipvs;
 mod kinds;

@@ -90,6 +90,11 @@ impl Container {
         &self.0["HostConfig"]["RestartPolicy"]
     }
 
+    /// Returns the ID of the container whose network it joins.
+    pub fn network_owner(&self) -> Option<&str> {
+        text(&self.0["HostConfig"]["NetworkMode"]).strip_prefix("container:")
+    }
+
     pub fn mounts(&self) -> &[Value] {
         items(&self.0["Mounts"])
     }

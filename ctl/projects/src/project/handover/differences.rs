@@ -62,8 +62,6 @@ pub fn confirm(differences: &[Difference], answer: Answer) -> Result<(), Failure
 /// Two states of one service.
 pub struct Comparison<'c> {
     pub key: &'c str,
-    /// The name of the service in the swarm.
-    pub service: &'c str,
     pub now: &'c Setup,
     pub next: &'c Setup,
     /// The remedy if the files describe something else than what runs.
@@ -72,11 +70,10 @@ pub struct Comparison<'c> {
 
 impl Comparison<'_> {
     pub fn differences(&self) -> Vec<Difference> {
-        let all = [self.mounts(), self.payloads(), self.process(), self.networks()];
+        let all = [self.mounts(), self.payloads(), self.process(), self.networks(), self.ports()];
         let all = all.into_iter().flatten();
         let mut differences =
             Vec::from_iter(all.map(|what| Difference::new(self.key, what, self.remedy)));
-        differences.extend(self.ports());
 
         if let (Some(now @ 1..), Some(next)) = (self.now.replicas, self.next.replicas)
             && now != next
@@ -182,37 +179,18 @@ impl Comparison<'_> {
         found
     }
 
-    fn ports(&self) -> Vec<Difference> {
+    fn ports(&self) -> Vec<String> {
         let (now, next) = (&self.now.ports, &self.next.ports);
         let covers = |ports: &BTreeSet<Port>, port: &Port| {
             ports.contains(port) || ports.contains(&Port { address: None, ..port.clone() })
         };
-        let (local, closed): (Vec<&Port>, Vec<&Port>) =
-            now.iter().filter(|port| !covers(next, port)).partition(|port| port.is_on_loopback());
+        let closed = now.iter().filter(|port| !covers(next, port));
         let opened = next.iter().filter(|port| !covers(now, port) && !port.is_on_loopback());
-
-        let mut found = Vec::from_iter(local.into_iter().map(|port| self.closed_local_port(port)));
-        let others = [
-            sentence("these ports would close", closed.into_iter().map(Port::to_string)),
+        let all = [
+            sentence("these ports would close", closed.map(Port::to_string)),
             sentence("these ports would open to everybody", opened.map(Port::to_string)),
         ];
-        let others = others.into_iter().flatten();
-        found.extend(others.map(|what| Difference::new(self.key, what, self.remedy)));
-        found
-    }
-
-    fn closed_local_port(&self, port: &Port) -> Difference {
-        let what = format!(
-            "port {port} would close, so programs on this machine, such as a web server, would no \
-             longer reach it"
-        );
-        let local = if port.published == 0 { port.target } else { port.published };
-        let remedy = format!(
-            "a swarm cannot limit a port to one address, but 'skep port-forward {} {local}:{}' \
-             opens it while that command runs",
-            self.service, port.target
-        );
-        Difference::new(self.key, what, remedy)
+        all.into_iter().flatten().collect()
     }
 }
 
@@ -251,7 +229,7 @@ mod tests {
     }
 
     fn consequences(now: &Setup, next: &Setup) -> String {
-        let all = Comparison { key: "web", service: "shop_web", now, next, remedy: "" };
+        let all = Comparison { key: "web", now, next, remedy: "" };
         all.differences().into_iter().map(|difference| difference.consequence).collect()
     }
 
@@ -270,7 +248,7 @@ mod tests {
             ),
             (secret, Setup::default(), "these variables would change: PW"),
             (port("0.0.0.0"), port(""), ""),
-            (port("127.0.0.1"), Setup::default(), "port 127.0.0.1:8080:80 would close"),
+            (port("127.0.0.1"), Setup::default(), "would close: 127.0.0.1:8080:80"),
             (port("127.0.0.1"), port(""), "would open to everybody"),
             (Setup::default(), port("127.0.0.1"), ""),
             (names(&["web", "old"]), names(&["web"]), "would no longer resolve: old"),

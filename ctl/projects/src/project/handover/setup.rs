@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use skep_compose::{Objects, cleaned, is_anonymous_volume, unescaped};
 use skep_ctl_base::errors::Failure;
-use skep_objects::{dns_names::attachments, host_paths, proxy};
+use skep_objects::{dns_names::attachments, host_paths, local_ports, proxy};
 use skep_proto::{
     skep::ProjectRecord,
     swarmkit::{
@@ -94,7 +94,8 @@ impl Setup {
 
         let config = &container.0["Config"];
         let mode = text(&container.0["HostConfig"]["NetworkMode"]);
-        let has_mode = ["host", "none", "bridge", "default"].contains(&mode);
+        let has_mode = ["host", "none", "bridge", "default"].contains(&mode)
+            || container.network_owner().is_some();
         let networks = container.endpoints().map(|(network, _)| {
             let aliases = container.aliases_on(network).unwrap_or_default();
             let names = aliases.into_iter().chain([container.name()]).map(str::to_owned);
@@ -135,6 +136,12 @@ impl Setup {
             target: port.target_port,
             protocol: port.protocol().as_str_name().to_lowercase(),
         });
+        let local = local_ports::of(spec).into_iter().map(|port| Port {
+            address: Some(port.address.ip()),
+            published: port.address.port().into(),
+            target: port.target.into(),
+            protocol: if port.is_udp { "udp" } else { "tcp" }.to_owned(),
+        });
         let networks = attachments(spec)
             .map(|network| (network.target.clone(), network.aliases.iter().cloned().collect()));
 
@@ -150,7 +157,7 @@ impl Setup {
             user: container.user.clone(),
             entrypoint: Some(container.command.clone()).filter(|words| !words.is_empty()),
             arguments: container.args.clone(),
-            ports: ports.collect(),
+            ports: ports.chain(local).collect(),
             networks: Some(comparable(networks)),
         }
     }

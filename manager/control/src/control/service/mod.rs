@@ -2,6 +2,7 @@
 //! before.
 
 mod defaults;
+mod holders;
 mod host_names;
 mod jobs;
 mod nameservers;
@@ -123,6 +124,7 @@ pub fn new_service(
     now: Timestamp,
 ) -> Result<Service, ControlError> {
     nameservers::check_new(None, spec)?;
+    holders::check_new(tables, None, spec)?;
     let mut spec = skep_objects::spec_change::first_spec(spec);
     skep_objects::project_networks::join(tables, None, &mut spec, |network| &network.id);
     pin_image(tables, None, &mut spec)?;

@@ -104,6 +104,9 @@ pub fn next_service(
     if change != SpecChange::Rollback || UpdatePhase::of(old).has_ended() {
         check_not_withdrawn(tables, old, &service)?;
     }
+    if let Some(next) = &service.spec {
+        super::holders::check_new(tables, Some(&current), next)?;
+    }
     let canary = match change {
         SpecChange::Update => {
             super::nameservers::check_new(Some(&current), spec)?;

@@ -136,7 +136,11 @@ impl Volumes {
                 // For a host path, the list has only writers.
                 let writes = !skep_objects::data_names::is_volume(&part.name)
                     || mounts.any(|mount| mount.is_writable && mount.name == part.name);
-                if !writes || !container.is_running() || container.is_paused() {
+                if !writes
+                    || !container.is_running()
+                    || container.is_paused()
+                    || container.is_holder()
+                {
                     continue;
                 }
                 if !container.is_task() {

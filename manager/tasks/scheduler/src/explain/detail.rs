@@ -46,6 +46,10 @@ pub fn detail(
         Filter::SwarmImage => {
             "the managers keep the image, and no skepd on the node serves it".to_owned()
         }
+        Filter::Holder => {
+            "devices and other access to the host need a current skepd, which the node lacks"
+                .to_owned()
+        }
         Filter::Ingress => "the node has no address in the ingress network".to_owned(),
         Filter::Volumes | Filter::VolumeUse => {
             let chosen = state.nodes.volumes.choose(requirements, node);

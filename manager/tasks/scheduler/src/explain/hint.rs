@@ -74,6 +74,7 @@ pub fn hint(
             any_of(worth.len())
         ),
         Filter::SwarmImage => "run a current skepd beside the engine, with port 377 of 127.0.0.1 free, or use an image of a registry".to_owned(),
+        Filter::Holder => format!("install or upgrade skepd on {}, outside a container", any_of(worth.len())),
         Filter::Ingress => "the ingress network is full: free addresses or replace it (`skep doctor` has the steps)".to_owned(),
         Filter::Volumes => "check the volume with `skep volume ls`, and its plugin".to_owned(),
         Filter::VolumeUse => "`skep volume ls` shows which nodes and services have it".to_owned(),

@@ -255,6 +255,14 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
                 Some(skep_proto::swarmkit::task_spec::Runtime::Container(container));
             (node("n"), Vec::new(), task)
         }
+        Filter::Holder => {
+            let labels = [(skep_objects::holder::LABEL.into(), "{}".into())].into();
+            let container = skep_proto::swarmkit::ContainerSpec { labels, ..Default::default() };
+            let mut task = task;
+            task.spec.get_or_insert_default().runtime =
+                Some(skep_proto::swarmkit::task_spec::Runtime::Container(container));
+            (node("n"), Vec::new(), task)
+        }
         Filter::VolumeUse => (with_csi(node("n1")), Vec::new(), mounting(task, &["busy"])),
         Filter::Ingress => (node("n"), Vec::new(), Task { networks: ingress(), ..task }),
         Filter::Volumes => {

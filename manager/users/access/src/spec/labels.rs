@@ -1,7 +1,7 @@
 //! Labels that Skep, Docker or a proxy act on.
 
 use skep_objects::{
-    htpasswd,
+    holder, htpasswd,
     https_route::password_secret,
     labels::{API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
     one_off,
@@ -33,7 +33,13 @@ impl Checker<'_> {
         for (key, value) in of_service.chain(of_container) {
             let what = format!("the label {}", bare(key));
             never(key == STACK && value != self.stack, "the label of another stack")?;
-            never(is_reserved(key) && settings::find(key).is_none(), &what)?;
+            let is_known = key == holder::LABEL || settings::find(key).is_some();
+            never(is_reserved(key) && !is_known, &what)?;
+            self.needs_feature(
+                key == holder::LABEL,
+                Feature::HostAccess,
+                "a device, or other access to the host",
+            )?;
             self.needs_feature(key == API_ROLE, Feature::Discovery, &what)?;
             self.needs_feature(
                 key == CANARY_QUERY || key == AUTOSCALE_QUERY,

@@ -48,7 +48,10 @@ impl Checker<'_> {
             .endpoint
             .iter()
             .flat_map(|endpoint| &endpoint.ports)
-            .map(|port| port.published_port);
+            .map(|port| port.published_port)
+            .chain(
+                skep_objects::local_ports::of(spec).into_iter().map(|it| it.address.port().into()),
+            );
         ports.try_for_each(|port| match port {
             0 => self.needs(Exception::Ports(0..=0), "publishing a random port"),
             port => self.needs(Exception::Ports(port..=port), &format!("publishing port {port}")),

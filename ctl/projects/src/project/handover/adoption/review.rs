@@ -276,10 +276,7 @@ impl Adoption {
             let now = Setup::of_container(&self.machine, container, count as u64).await?;
             let now = Setup { ports: ports.clone(), ..now };
             let (next, remedy) = (next.clone().with_image(&image), self.remedy(planned, container));
-            let service = spec_name(spec);
-            found.extend(
-                Comparison { key, service, now: &now, next: &next, remedy: &remedy }.differences(),
-            );
+            found.extend(Comparison { key, now: &now, next: &next, remedy: &remedy }.differences());
 
             // A built image is that of the container, which the adoption has sent.
             let next_image = image_of(spec.task.as_deref());

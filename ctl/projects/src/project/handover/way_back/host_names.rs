@@ -23,17 +23,20 @@ impl WayBack {
             (None, Some(old)) => old.hostname().to_owned(),
             (None, None) => return Ok(()),
         };
-        // The file has a host name of its own now.
-        if !container.id().starts_with(container.hostname()) {
+        // The file has a host name of its own now, or the container gets that of its network's owner.
+        if !container.id().starts_with(container.hostname()) || container.network_owner().is_some()
+        {
             return Ok(());
         }
 
-        // A container with `volumes_from` refers to the ID of this one.
+        // A container with `volumes_from`, or in its network, refers to the ID of this one.
         let mut lenders = all.iter().flat_map(|other| items(&other.0["HostConfig"]["VolumesFrom"]));
-        if lenders.any(|lender| text(lender).starts_with(container.id())) {
+        if lenders.any(|lender| text(lender).starts_with(container.id()))
+            || all.iter().any(|other| other.network_owner() == Some(container.id()))
+        {
             let key = container.key();
             let text = format!(
-                "{key} gets a new host name, because of volumes_from; if its data depends on that name, add 'hostname: {name}'"
+                "{key} gets a new host name, because another container refers to it; if its data depends on that name, add 'hostname: {name}'"
             );
             eprintln!("Warning: {}", one_line(&text));
             return Ok(());

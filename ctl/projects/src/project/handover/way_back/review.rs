@@ -10,8 +10,8 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::is_pinned_from;
 use skep_objects::{
-    autoscale::replicas, dns_names::attachments, host_paths, https::is_routed, labels::STACK,
-    swarm_images::has_registry, task::created_at, volumes::mounts,
+    autoscale::replicas, dns_names::attachments, holder::is_holder, host_paths, https::is_routed,
+    labels::STACK, swarm_images::has_registry, task::created_at, volumes::mounts,
 };
 use skep_proto::{
     skep::ListLocalVolumesRequest,
@@ -210,10 +210,7 @@ impl WayBack {
             return Ok(found);
         };
         let now = self.setup_of(spec, networks).with_image(&image);
-        found.extend(
-            Comparison { key, service: &name, now: &now, next: &next, remedy: REMEDY }
-                .differences(),
-        );
+        found.extend(Comparison { key, now: &now, next: &next, remedy: REMEDY }.differences());
         found.extend(self.of_machine(key, service));
         let is_running = |other: &Service| other.spec.as_ref().and_then(replicas) != Some(0);
         if now.replicas == Some(0)
@@ -230,7 +227,8 @@ impl WayBack {
         }
 
         let payloads = Vec::from_iter(now.payloads.into_keys());
-        let containers = self.machine.containers.iter().filter(|it| it.is_running());
+        let containers =
+            self.machine.containers.iter().filter(|it| it.is_running() && !is_holder(&it.0));
         for container in containers.filter(|it| it.swarm_service() == Some(&name)) {
             let files = OwnFiles::find(&self.machine, container, &payloads).await?;
             found.extend(files.difference(key, container, "skep up"));

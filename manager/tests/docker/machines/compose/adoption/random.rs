@@ -33,7 +33,6 @@ pub enum Neighbour {
 pub struct Service {
     pub key: String,
     definition: Value,
-    has_local_port: bool,
     /// Whether it mounts a folder of the project.
     has_folder: bool,
 }
@@ -139,7 +138,6 @@ impl Project {
         self.variable == Variable::Shell
             || self.has_own_files
             || self.compose_folder != self.folder
-            || self.services.iter().any(|service| service.has_local_port)
             || [Neighbour::OwnNetwork, Neighbour::ExternalNetwork].contains(&self.neighbour)
             || self.neighbour == Neighbour::Folder && has_folder && !self.is_in_place
     }
@@ -202,10 +200,9 @@ impl Service {
         let ports = [
             (json!([]), 12),
             (json!([format!("{port}:80")]), 12),
-            (json!([format!("127.0.0.1:{port}:80")]), 1),
+            (json!([format!("127.0.0.1:{port}:80")]), 4),
         ];
         definition["ports"] = ports.choose_weighted(rng, |(_, weight)| *weight).unwrap().0.clone();
-        let has_local_port = definition["ports"].to_string().contains("127.0.0.1");
 
         if rng.random_bool(0.3) {
             definition["user"] = json!("33:33");
@@ -216,6 +213,6 @@ impl Service {
         if rng.random_bool(0.3) {
             definition["networks"]["back"] = json!({ "aliases": [format!("alias{at}")] });
         }
-        Service { key: format!("s{at}"), definition, has_local_port, has_folder }
+        Service { key: format!("s{at}"), definition, has_folder }
     }
 }

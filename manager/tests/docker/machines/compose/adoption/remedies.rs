@@ -170,7 +170,7 @@ async fn the_advice_for_other_settings_than_those_of_the_files_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_of_the_folders_names_and_local_ports_are_named() {
+async fn users_of_the_folders_and_names_are_named_and_a_local_port_stays_open() {
     let Some(machine) = &machine().await else { return };
     let fields = "volumes: [./data:/data], ports: ['127.0.0.1:8080:80']";
     let shop = Project::start(machine, "shop", fields, "");
@@ -190,11 +190,9 @@ async fn users_of_the_folders_names_and_local_ports_are_named() {
     );
     shop.refuses(&with_cron, "/dump: it uses the container shop-web-1");
 
-    let advice = shop.refuses(&format!("{ADOPT} --in-place"), "port 127.0.0.1:8080:80 would close");
-    shop.sh(&format!("{ADOPT} --in-place --yes"));
-    shop.sh(&format!("{} > /dev/null 2>&1 &", advice[0]));
-    machine
-        .sh_until("busybox wget -Y off -qO /dev/null 127.0.0.1:8080/sh && echo answers", "answers");
+    let visit = "busybox wget -Y off -qO /dev/null 127.0.0.1:8080/sh";
+    shop.sh(&format!("{ADOPT} --in-place --yes; {visit}; skep down --to-compose --yes"));
+    machine.sh_until(&format!("{visit} && echo answers"), "answers");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,6 @@
-//! Fails a wait whose services run, but whose ingress ports no node can serve.
+//! Fails a wait whose services run, but whose ports are not open.
+
+use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
@@ -6,19 +8,58 @@ use skep_ctl_base::{
     objects::Stored as _,
     wait::Wait,
 };
-use skep_objects::{ipvs::is_missing_everywhere, service::needs_ingress};
+use skep_objects::{ipvs::is_missing_everywhere, local_ports, service::needs_ingress};
 use skep_proto::{
     skep::{ListServiceHealthRequest, ServiceHealth},
     swarmkit::Service,
 };
+use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 const REMEDY: &str = "publish them in host mode, with the endpoint mode dnsrr; or load the module \
     ip_vs and restart Docker";
 
+/// A node opens a port within seconds, also one that another program has just closed.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns an error if a published port of one of these services cannot work.
+pub async fn check_ports(
+    connection: &Connection,
+    services: &[Service],
+    wait: &Wait,
+) -> Result<(), Failure> {
+    check_ingress(connection, services, wait).await?;
+    check_local_ports(connection, services, wait).await
+}
+
+/// Waits until the nodes have opened the ports on one address.
+async fn check_local_ports(
+    connection: &Connection,
+    services: &[Service],
+    wait: &Wait,
+) -> Result<(), Failure> {
+    if services.iter().all(|service| local_ports::of_service(service).is_empty()) {
+        return Ok(());
+    }
+    let deadline = Instant::now() + OPEN_TIMEOUT;
+    loop {
+        let all = wait.retry(async || health(connection).await).await?;
+        let closed = all.iter().find_map(|health| {
+            let service = services.iter().find(|service| service.id == health.service_id)?;
+            Some(format!("service {}: {}", service.name(), health.closed_ports.first()?))
+        });
+        let Some(closed) = closed else { return Ok(()) };
+        if Instant::now() > deadline {
+            return Err(Failure::Rollout(format!("{}; see 'skep doctor'", one_line(&closed))));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Returns an error if no node has IPVS for the ingress ports of one of these services, and warns
 /// if only some nodes have it.
-pub async fn check_ingress(
+async fn check_ingress(
     connection: &Connection,
     services: &[Service],
     wait: &Wait,

@@ -1,0 +1,68 @@
+//! Blocking requests to the engine. They use HTTP/1.0, so each body ends with its connection.
+
+use std::{
+    io::{self, BufRead as _, BufReader, ErrorKind, Write as _},
+    os::unix::net::UnixStream,
+    path::Path,
+};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use crate::text;
+
+/// The body of a response.
+pub type Body = BufReader<UnixStream>;
+
+#[derive(Clone, Copy)]
+pub struct Engine<'s>(pub &'s Path);
+
+impl Engine<'_> {
+    /// Sends a request such as `GET /info`, and returns when the head of the response has arrived.
+    /// The status 404 becomes the error `NotFound`.
+    pub fn open(self, request: &str, body: &Value) -> io::Result<Body> {
+        let unreachable = |error| io::Error::other(format!("cannot reach the engine: {error}"));
+        let mut stream = UnixStream::connect(self.0).map_err(unreachable)?;
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        stream.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
+
+        let (mut response, mut head) = (BufReader::new(stream), String::new());
+        while !head.ends_with("\r\n\r\n") {
+            if response.read_line(&mut head)? == 0 {
+                return Err(io::Error::other("the engine has closed the connection"));
+            }
+        }
+        let kind = match head.split(' ').nth(1).and_then(|status| status.parse().ok()) {
+            Some(..400u16) => return Ok(response),
+            Some(404) => ErrorKind::NotFound,
+            _ => ErrorKind::Other,
+        };
+        let error: Value = serde_json::from_reader(response)?;
+        Err(io::Error::new(kind, text(&error["message"])))
+    }
+
+    /// Sends a request, and parses the response.
+    pub fn ask(self, request: &str, body: &Value) -> io::Result<Value> {
+        Ok(serde_json::from_reader(self.open(request, body)?)?)
+    }
+
+    /// Sends a request whose response has no body.
+    pub fn act(self, request: &str) -> io::Result<()> {
+        self.open(request, &Value::Null).map(drop)
+    }
+
+    pub fn inspect(self, id: &str) -> io::Result<Value> {
+        self.ask(&format!("GET /containers/{id}/json"), &Value::Null)
+    }
+
+    /// Lists the containers that pass these filters, in any state.
+    pub fn containers(self, filters: &Value) -> io::Result<Value> {
+        self.ask(&format!("GET /containers/json?all=1&filters={}", encoded(filters)), &Value::Null)
+    }
+}
+
+/// Encodes filters for a query.
+pub fn encoded(filters: &Value) -> String {
+    utf8_percent_encode(&filters.to_string(), NON_ALPHANUMERIC).to_string()
+}

@@ -1,0 +1,38 @@
+//! The holder runs in a task's container, in place of the service's program. It creates the real
+//! container through the engine's API, within the task's network, and passes on its output, its
+//! health, the stop and the exit code. `DECISIONS.md` has the reasons.
+//!
+//! `skepd` contains a static build of it, so it has no async runtime and few dependencies.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+mod config;
+mod engine;
+mod folder;
+mod guests;
+mod network;
+mod orphans;
+mod streams;
+mod supervisor;
+
+pub use self::{folder::check_health, orphans::remove_orphans, supervisor::hold};
+
+/// The label of a holder that has its plan, as JSON.
+pub const PLAN_LABEL: &str = "skep.container";
+/// The label of a real container that has the ID of its holder.
+pub const HELD_BY_LABEL: &str = "org.skep.held-by";
+/// The path at which a holder has the `/run` of its machine.
+pub const RUN_MOUNT: &str = "/.skep/run";
+/// The path at which a holder has the engine's socket.
+pub const SOCKET_MOUNT: &str = "/.skep/engine.sock";
+
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
+
+fn text(value: &serde_json::Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(value: &serde_json::Value) -> &[serde_json::Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

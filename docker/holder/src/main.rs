@@ -1,0 +1,21 @@
+//! The holder's program. The dispatcher writes its command lines.
+
+#![forbid(unsafe_code)]
+
+use std::process::ExitCode;
+
+/// The code with which `docker run` says that the container could not be started.
+const EXIT_NOT_STARTED: u8 = 125;
+
+fn main() -> ExitCode {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let result = match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+        ["run", task_id] => skep_holder::hold(task_id),
+        ["health", task_id] => skep_holder::check_health(task_id).map(|()| 0),
+        _ => Err(std::io::Error::other("only Skep starts this program")),
+    };
+    ExitCode::from(result.unwrap_or_else(|error| {
+        eprintln!("skep: {error}");
+        EXIT_NOT_STARTED
+    }))
+}

@@ -1,0 +1,77 @@
+//! The label with the fields that need a holder.
+
+use skep_objects::{
+    holder::{Fields, LABEL},
+    names,
+    node::manager_without_holders,
+};
+use skep_proto::swarmkit::ServiceSpec;
+use skep_store::Tables;
+
+use crate::control::errors::ControlError;
+
+/// Refuses a new value that is invalid, or that a manager would ignore if it became the leader.
+pub(super) fn check_new(
+    tables: &Tables,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Result<(), ControlError> {
+    let Some(container) = new.container() else { return Ok(()) };
+    let had = old.and_then(|old| old.container()?.labels.get(LABEL));
+    if container.labels.get(LABEL).is_none_or(|value| Some(value) == had) {
+        return Ok(());
+    }
+
+    Fields::checked(container).map_err(|invalid| ControlError::argument(invalid.to_string()))?;
+    match manager_without_holders(tables) {
+        None => Ok(()),
+        Some(manager) => Err(ControlError::Precondition(format!(
+            "the manager {} would start the tasks without the fields in {LABEL}; first upgrade it to this version of Skep",
+            names::hostname(manager)
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{
+        ContainerSpec, EngineDescription, Node, NodeDescription, NodeRole, TaskSpec,
+        task_spec::Runtime,
+    };
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+
+    fn spec(fields: &str) -> ServiceSpec {
+        let labels = [(LABEL.to_owned(), fields.to_owned())].into();
+        let runtime = Some(Runtime::Container(ContainerSpec { labels, ..Default::default() }));
+        ServiceSpec {
+            task: Some(TaskSpec { runtime, ..Default::default() }.into()),
+            ..Default::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stock_or_older_manager_prevents_new_fields_but_no_other_change() {
+        for (version, is_allowed) in
+            [("28.5.2", false), ("skep-0.7.0", false), ("skep-0.8.0", true)]
+        {
+            let store = Store::system();
+            let _solo = lead_alone(&store);
+            let engine =
+                Some(EngineDescription { engine_version: version.into(), ..Default::default() });
+            let manager = Node {
+                id: "manager".into(),
+                role: NodeRole::Manager.into(),
+                description: Some(NodeDescription { engine, ..Default::default() }),
+                ..Default::default()
+            };
+            store.update(|tx| tx.create(manager)).await.unwrap();
+            let view = store.view();
+
+            assert_eq!(check_new(&view, None, &spec("{}")).is_ok(), is_allowed);
+            assert!(check_new(&view, Some(&spec("{}")), &spec("{}")).is_ok());
+            assert!(check_new(&view, None, &spec("privileged")).is_err());
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Gives the engine the holder's program, and removes the containers of holders that were killed.
+
+use std::{
+    fs, io,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    pin::pin,
+    time::Duration,
+};
+
+use futures::StreamExt as _;
+use skep_engine_api::server::engine::Engine;
+use skep_host::replace_file;
+use skep_objects::holder::FILES;
+use tokio::time::sleep;
+use tracing::warn;
+
+use crate::{local_engine::unit, net_namespace::on_new_thread, pace::events};
+
+const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/skep-holder"));
+/// The delay before the engine is asked again after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The pause after each search, so that a burst of events causes few of them.
+const PASS_DELAY: Duration = Duration::from_millis(250);
+/// The most events that one search covers.
+const EVENTS_MAX: usize = 1_000;
+
+/// Writes the program and a link to the engine's socket into the state folder, unless they are
+/// current, and returns their folder. They stay, so tasks also start while the daemon is down. A
+/// holder that runs keeps its old program. Blocks.
+pub fn install(state_dir: &Path, socket: &Path) -> io::Result<PathBuf> {
+    let folder = state_dir.canonicalize()?.join("holder");
+    let [program, link] = FILES.map(|name| folder.join(name));
+    fs::create_dir_all(&folder)?;
+    if !fs::read(&program).is_ok_and(|old| old == PROGRAM) {
+        replace_file(&program, PROGRAM, 0o700)?;
+    }
+
+    let socket = std::path::absolute(socket)?;
+    match fs::read_link(&link) {
+        Ok(old) if old == socket => return Ok(folder),
+        Ok(_) => fs::remove_file(&link)?,
+        Err(_) => {}
+    }
+    symlink(socket, link).map(|()| folder)
+}
+
+/// Looks for orphans at the start, and whenever a container has ended. A container that was created
+/// late counts too, because its holder may have been killed meanwhile. Never returns; safe to drop.
+pub async fn remove_orphans(engine: &Engine) {
+    loop {
+        if !unit::is_stopped(engine.socket()).await
+            && let Ok(changes) = events(engine, &["die", "create"]).await
+        {
+            // One search covers all events that have arrived.
+            let mut changes = pin!(changes.ready_chunks(EVENTS_MAX));
+            while pass(engine).await {
+                sleep(PASS_DELAY).await;
+                // A request would start an engine that is being stopped.
+                if changes.next().await.is_none() || unit::is_stopped(engine.socket()).await {
+                    break;
+                }
+            }
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Returns whether the search has succeeded.
+async fn pass(engine: &Engine) -> bool {
+    let socket = engine.socket().to_owned();
+    let removed = on_new_thread(move || skep_holder::remove_orphans(&socket, Path::new("/run")));
+    match removed.await.flatten() {
+        Ok(names) => {
+            for container in names {
+                warn!(container, "removed a container whose holder had ended");
+            }
+            true
+        }
+        Err(error) => {
+            tracing::debug!(%error, "cannot look for the containers of killed holders");
+            false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::holder;
+
+    use super::*;
+
+    /// The holder depends on no other crate, so it has its own copy of these names.
+    #[test]
+    fn the_holder_and_the_managers_use_the_same_names() {
+        let socket = format!("{}/{}", holder::MOUNT_FOLDER, FILES[1]);
+        assert_eq!(
+            [holder::LABEL, holder::HELD_BY_LABEL, holder::RUN_MOUNT, &socket],
+            [
+                skep_holder::PLAN_LABEL,
+                skep_holder::HELD_BY_LABEL,
+                skep_holder::RUN_MOUNT,
+                skep_holder::SOCKET_MOUNT
+            ]
+        );
+    }
+
+    #[test]
+    fn an_installation_replaces_an_older_program_and_the_link_to_another_socket() {
+        let state = tempfile::tempdir().unwrap();
+        let folder = install(state.path(), Path::new("/run/docker.sock")).unwrap();
+        fs::write(folder.join(FILES[0]), "older").unwrap();
+
+        install(state.path(), Path::new("/run/docker-engine.sock")).unwrap();
+
+        assert!(fs::read(folder.join(FILES[0])).unwrap() == PROGRAM);
+        let link = fs::read_link(folder.join(FILES[1])).unwrap();
+        assert_eq!(link, Path::new("/run/docker-engine.sock"));
+    }
+}

@@ -1,0 +1,56 @@
+//! Passes the connections of a TCP port on to a task.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{
+    io::copy_bidirectional_with_sizes,
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use super::targets::{SEARCH_INTERVAL, Targets};
+
+/// Further connections to a port wait in the kernel's queue.
+const CONNECTIONS_MAX: usize = 10_000;
+const BUFFER_BYTES: usize = 32 << 10;
+/// How long a connection waits for a task that accepts it, as during a stop-first update.
+const TASK_TIMEOUT: Duration = Duration::from_secs(15);
+/// The connection does not leave the machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The delay after the process has run out of descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Never returns. Dropping it closes the port, and lets open connections continue.
+pub async fn serve(listener: TcpListener, targets: Arc<Targets>, port: u16) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(permit) = permits.clone().acquire_owned().await {
+        let Ok((mut client, _)) = listener.accept().await else {
+            sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+        let targets = targets.clone();
+        tokio::spawn(async move {
+            let _permit = permit;
+            let Ok(mut task) = timeout(TASK_TIMEOUT, connect(&targets, port)).await else { return };
+            // An error ends the connection, which is all that either side needs to know.
+            let _ = client.set_nodelay(true).and(task.set_nodelay(true));
+            let _ =
+                copy_bidirectional_with_sizes(&mut client, &mut task, BUFFER_BYTES, BUFFER_BYTES)
+                    .await;
+        });
+    }
+}
+
+async fn connect(targets: &Targets, port: u16) -> TcpStream {
+    loop {
+        for address in targets.addresses().await {
+            if let Ok(Ok(task)) =
+                timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await
+            {
+                return task;
+            }
+        }
+        sleep(SEARCH_INTERVAL).await;
+    }
+}

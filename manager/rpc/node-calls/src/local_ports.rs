@@ -1,0 +1,73 @@
+//! Tells each node which ports on one address it is to open. The loop compares that with the node's
+//! report, so it keeps no state, and repeats what was lost.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
+
+use skep_objects::{
+    containers::{reporter, tasks_of},
+    local_ports,
+    node::machines,
+    task::{has_ended, is_wanted},
+};
+use skep_proto::{
+    skep::{LocalPort, LocalPorts, NodeCommand},
+    swarmkit::Service,
+};
+use skep_resource_usage::Reports;
+use skep_store::{Store, Tables};
+use tokio::time::sleep;
+
+use crate::containers::Links;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Sends the lists while this manager leads. Never returns; safe to drop.
+pub async fn run(store: Store, reports: Reports, links: Links) {
+    loop {
+        sleep(INTERVAL).await;
+        let samples = reports.samples();
+        if samples.is_empty() {
+            continue;
+        }
+        let view = store.view();
+        let mut wanted = wanted(&view);
+        for node in machines(&view) {
+            // Older versions report none, and would answer the list as an unknown call.
+            let reported = samples.of_node(node).and_then(|report| report.local_ports.as_ref());
+            let Some(reported) = reported else { continue };
+            let ports = wanted.remove(node.id.as_str()).unwrap_or_default();
+            if ports.iter().map(key).ne(reported.ports.iter().map(key)) {
+                let local_ports = Some(LocalPorts { ports });
+                links.send(reporter(node), NodeCommand { local_ports, ..Default::default() });
+            }
+        }
+    }
+}
+
+fn key(port: &LocalPort) -> (&str, &str) {
+    (&port.service_id, &port.port)
+}
+
+/// Returns the ports of each node, by its ID. A port stays open while a task is replaced, and closes
+/// at once when its service is stopped.
+fn wanted(tables: &Tables) -> HashMap<&str, Vec<LocalPort>> {
+    let mut wanted = HashMap::<&str, Vec<LocalPort>>::new();
+    for service in tables.all::<Service>() {
+        let ports = local_ports::of_service(service);
+        if ports.is_empty() || !tasks_of(tables, service).any(is_wanted) {
+            continue;
+        }
+        let tasks = tasks_of(tables, service).filter(|task| !has_ended(task));
+        for node_id in BTreeSet::from_iter(tasks.map(|task| task.node_id.as_str())) {
+            wanted.entry(node_id).or_default().extend(ports.iter().map(|port| LocalPort {
+                service_id: service.id.clone(),
+                port: port.to_string(),
+                error: String::new(),
+            }));
+        }
+    }
+    wanted
+}

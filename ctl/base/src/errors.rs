@@ -365,7 +365,7 @@ fn has_broken(status: &Status) -> bool {
 fn because(source: &io::Error) -> String {
     match source.kind() {
         io::ErrorKind::NotFound => {
-            "socket not found; start skepd, or set --socket or SKEP_SOCKET; for another machine, run 'skep login'".into()
+            "socket not found; start skepd, or set --socket or SKEP_SOCKET; for another machine, run 'skep login HOST'".into()
         }
         io::ErrorKind::ConnectionRefused => {
             "connection refused; skepd is not running, start it".into()

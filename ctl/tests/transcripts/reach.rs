@@ -20,7 +20,7 @@ fn a_missing_socket_is_reported() {
         transcript(&socket, &["node", "ls"], ""),
         format!(
             "! Error: cannot reach a daemon at {}: socket not found; start skepd, or set --socket \
-             or SKEP_SOCKET; for another machine, run 'skep login'\nexit 1\n",
+             or SKEP_SOCKET; for another machine, run 'skep login HOST'\nexit 1\n",
             socket.display()
         )
     );

@@ -16,7 +16,16 @@ mod orphans;
 mod streams;
 mod supervisor;
 
-pub use self::{folder::check_health, orphans::remove_orphans, supervisor::hold};
+use std::{
+    fmt::Display,
+    io::{self, Write as _},
+};
+
+pub use self::{
+    folder::{TASKS, check_health},
+    orphans::remove_orphans,
+    supervisor::hold,
+};
 
 /// The label of a holder that has its plan, as JSON.
 pub const PLAN_LABEL: &str = "skep.container";
@@ -28,6 +37,11 @@ pub const RUN_MOUNT: &str = "/.skep/run";
 pub const SOCKET_MOUNT: &str = "/.skep/engine.sock";
 
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
+
+/// Adds a line to the task's log. If that is closed, the holder continues without it.
+pub fn log(line: impl Display) {
+    let _ = io::stderr().write_all(format!("skep: {line}\n").as_bytes());
+}
 
 fn text(value: &serde_json::Value) -> &str {
     value.as_str().unwrap_or_default()

@@ -15,7 +15,7 @@ fn main() -> ExitCode {
         _ => Err(std::io::Error::other("only Skep starts this program")),
     };
     ExitCode::from(result.unwrap_or_else(|error| {
-        eprintln!("skep: {error}");
+        skep_holder::log(error);
         EXIT_NOT_STARTED
     }))
 }

@@ -17,7 +17,7 @@ use crate::{
     engine::{Engine, encoded},
     folder::Folder,
     guests::{Guests, Lease},
-    items, network, orphans, remove_orphans, streams, text,
+    items, log, network, orphans, remove_orphans, streams, text,
 };
 
 /// The task of a guest stays for this long without its owner. After that it fails, and so is no
@@ -133,7 +133,7 @@ impl Holder {
                 return Err(io::Error::other(format!("{owner}, whose network it uses, is down")));
             }
             if note_at.take_if(|at| Instant::now() > *at).is_some() {
-                eprintln!("skep: waiting for a healthy task of {owner} on this node");
+                log(format_args!("waiting for a healthy task of {owner} on this node"));
             }
             if let Ok(Event::Stop) = self.events.recv_timeout(OWNER_POLL_INTERVAL) {
                 return Ok(None);
@@ -185,15 +185,15 @@ impl Holder {
                     continue;
                 }
                 Event::Of(_, Change::OutOfMemory) => {
-                    eprintln!("skep: the container is out of memory");
+                    log(format_args!("the container is out of memory"));
                     continue;
                 }
                 Event::Of(_, Change::Unhealthy) => {
-                    eprintln!("skep: the container is unhealthy: {}", last_check(id));
+                    log(format_args!("the container is unhealthy: {}", last_check(id)));
                     Reason::Unhealthy
                 }
                 Event::Of(_, Change::OwnerEnded) => {
-                    eprintln!("skep: stopping, because {} stops", text(&self.plan["NetworkOf"]));
+                    log(format_args!("stopping, because {} stops", text(&self.plan["NetworkOf"])));
                     Reason::OwnerEnded
                 }
             };
@@ -251,10 +251,10 @@ impl Holder {
             guests.dismiss();
             // The holder of a guest may have been killed.
             if let Err(error) = remove_orphans(engine().0, Path::new(RUN_MOUNT)) {
-                eprintln!("skep: cannot remove the containers of killed holders: {error}");
+                log(format_args!("cannot remove the containers of killed holders: {error}"));
             }
             if let Err(error) = engine().act(&request) {
-                eprintln!("skep: cannot stop the container: {error}");
+                log(format_args!("cannot stop the container: {error}"));
             }
         });
     }

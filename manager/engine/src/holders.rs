@@ -56,8 +56,7 @@ pub async fn remove_orphans(engine: &Engine) {
             let mut changes = pin!(changes.ready_chunks(EVENTS_MAX));
             while pass(engine).await {
                 sleep(PASS_DELAY).await;
-                // A request would start an engine that is being stopped.
-                if changes.next().await.is_none() || unit::is_stopped(engine.socket()).await {
+                if changes.next().await.is_none() {
                     break;
                 }
             }
@@ -66,8 +65,14 @@ pub async fn remove_orphans(engine: &Engine) {
     }
 }
 
-/// Returns whether the search has succeeded.
+/// Returns false if the search must be repeated.
 async fn pass(engine: &Engine) -> bool {
+    // Most machines never run a holder. A request would start an engine that is being stopped.
+    if !Path::new("/run").join(skep_holder::TASKS).exists()
+        || unit::is_stopped(engine.socket()).await
+    {
+        return true;
+    }
     let socket = engine.socket().to_owned();
     let removed = on_new_thread(move || skep_holder::remove_orphans(&socket, Path::new("/run")));
     match removed.await.flatten() {

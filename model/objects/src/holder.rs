@@ -78,7 +78,10 @@ impl Fields {
     pub fn to_label(&self) -> String {
         let mut all = self.host_config.clone();
         all.extend(self.network_of.iter().map(|name| (NETWORK_OF.to_owned(), json!(name))));
-        Value::Object(all).to_string()
+        // Another order would be another spec, and restart the service.
+        let mut all = Value::Object(all);
+        all.sort_all_objects();
+        all.to_string()
     }
 
     /// Returns the paths of its devices on the machine.

@@ -1,5 +1,5 @@
-//! Stores the fields that a task cannot have in the label for its holder, as Compose would give them
-//! to the engine. Such a service stays on its node, and its guests run there too.
+//! Stores the fields that a task cannot have in the label for its holder, as Compose would give
+//! them to the engine. Such a service stays on its node, and its guests run there too.
 
 use std::collections::BTreeMap;
 

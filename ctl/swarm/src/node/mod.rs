@@ -77,7 +77,9 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Ls(list) => list.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
         // The command line runs it without a session, because it opens its own connections.
-        Command::Add(_) => Err(Failure::Usage("run 'skep node add' in a terminal".into())),
+        Command::Add(_) => {
+            Err(Failure::Usage("run 'skep node add ssh://HOST' in a terminal".into()))
+        }
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Drain(drain) => drain.run(session).await,
         Command::Activate(activate) => activate.run(session).await,

@@ -65,7 +65,9 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::UnlockKey(unlock_key) => unlock_key.run(session).await,
         Command::Update(update) => update.run(session).await,
         // The command line runs it without a session, because it opens its own connections.
-        Command::Upgrade(_) => Err(Failure::Usage("run 'skep swarm upgrade' in a terminal".into())),
+        Command::Upgrade(_) => {
+            Err(Failure::Usage("run 'skep swarm upgrade RELEASE' in a terminal".into()))
+        }
         Command::Ca(ca) => ca.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
     }

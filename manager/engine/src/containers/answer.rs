@@ -202,8 +202,8 @@ impl Answerer {
         }
     }
 
-    /// Inspects the container that the call reaches, given that of the task. Fails unless it belongs
-    /// to the call's task, and owns the exec that the call names.
+    /// Inspects the container that the call reaches, given that of the task. Fails unless it
+    /// belongs to the call's task, and owns the exec that the call names.
     async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
         let container = self.inspect("containers", id).await?;
         if call.task_id.is_empty()
@@ -224,8 +224,8 @@ impl Answerer {
         Ok(container)
     }
 
-    /// Returns the container that a call for this holder reaches. The holder has the task's streams,
-    /// and the state of a task whose real container is gone.
+    /// Returns the container that a call for this holder reaches. The holder has the task's
+    /// streams, and the state of a task whose real container is gone.
     async fn behind_holder(
         &self,
         call: &ContainerCall,

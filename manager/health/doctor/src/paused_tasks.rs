@@ -4,6 +4,7 @@
 use skep_diagnosis::{Action, Finding, Id, Risk, title};
 use skep_objects::{
     containers::{container_id, is_running},
+    holder::{self, HELD_BY_LABEL},
     names,
     node::machines,
 };
@@ -30,7 +31,14 @@ pub fn paused(facts: &Facts<'_>) -> Vec<Finding> {
         let (name, host) = (names::task(task), names::hostname(node));
         let what = format!("{name} is paused on {host}, and answers no request");
         let id = container_id(task).filter(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let resume = id.map(|id| Action::shell(Risk::None, format!("docker unpause {id:.12}")));
+        let resume = id.map(|id| {
+            let container = if holder::is_needed(task.spec.as_deref()) {
+                format!("$(docker ps --quiet --filter label={HELD_BY_LABEL}={id})")
+            } else {
+                format!("{id:.12}")
+            };
+            Action::shell(Risk::None, format!("docker unpause {container}"))
+        });
         let service = facts.tables.and_then(|all| all.get_text::<Service>(&task.service_id));
         Finding::problem(Id::TaskPaused, title!("a container is paused"), what)
             .advice(Risk::None, format!("A backup tool may have left it so. Run this on {host}:"))

@@ -51,8 +51,8 @@ fn key(port: &LocalPort) -> (&str, &str) {
     (&port.service_id, &port.port)
 }
 
-/// Returns the ports of each node, by its ID. A port stays open while a task is replaced, and closes
-/// at once when its service is stopped.
+/// Returns the ports of each node, by its ID. A port stays open while a task is replaced, and
+/// closes at once when its service is stopped.
 fn wanted(tables: &Tables) -> HashMap<&str, Vec<LocalPort>> {
     let mut wanted = HashMap::<&str, Vec<LocalPort>>::new();
     for service in tables.all::<Service>() {

@@ -53,7 +53,8 @@ networks: {{default: {{driver_opts: {{com.docker.network.bridge.host_binding_ipv
 
     assert_eq!(published(&bound_to("127.0.0.1").up(), "web"), [8081]);
     assert_eq!(published(&bound_to("0.0.0.0").up(), "web"), [8080, 8081]);
-    assert_lines(&bound_to("10.1.1.1").refusals(&Context::default()), &["10.1.1.1"]);
+    let local = skep_objects::labels::LOCAL_PORTS;
+    assert_eq!(bound_to("10.1.1.1").up().label("web", local), Some("10.1.1.1:8080:80"));
 }
 
 #[test]

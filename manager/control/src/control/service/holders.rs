@@ -35,7 +35,7 @@ pub(super) fn check_new(
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::{
-        ContainerSpec, EngineDescription, Node, NodeDescription, NodeRole, TaskSpec,
+        ContainerSpec, EngineDescription, Node, NodeDescription, NodeRole, NodeSpec, TaskSpec,
         task_spec::Runtime,
     };
     use skep_store::{Store, solo::lead_alone};
@@ -62,7 +62,10 @@ mod tests {
                 Some(EngineDescription { engine_version: version.into(), ..Default::default() });
             let manager = Node {
                 id: "manager".into(),
-                role: NodeRole::Manager.into(),
+                spec: Some(NodeSpec {
+                    desired_role: NodeRole::Manager.into(),
+                    ..Default::default()
+                }),
                 description: Some(NodeDescription { engine, ..Default::default() }),
                 ..Default::default()
             };

@@ -23,7 +23,7 @@ impl WayBack {
             (None, Some(old)) => old.hostname().to_owned(),
             (None, None) => return Ok(()),
         };
-        // The file has a host name of its own now, or the container gets that of its network's owner.
+        // The file has a host name of its own now, or it gets that of its network's owner.
         if !container.id().starts_with(container.hostname()) || container.network_owner().is_some()
         {
             return Ok(());

@@ -14,17 +14,17 @@ const MEDIA: &str = r#"
     user: '65534'
     read_only: true
     cap_drop: [ALL]
-    tmpfs: ['/tmp:mode=1777']
+    tmpfs: [/www]
     stop_signal: USR1
     secrets: [{source: password, uid: '65534', mode: 0400}]
     environment: [LD_PRELOAD=/none.so]
-    healthcheck: {test: [CMD, test, -e, /tmp/index.html], interval: 200ms, retries: 2}
+    healthcheck: {test: [CMD, test, -e, /www/index.html], interval: 200ms, retries: 2}
     command:
       - sh
       - -c
       - |
         trap 'echo goodbye; exit 0' USR1; trap 'exit 7' USR2
-        echo out; echo err >&2; httpd -p 8096 -h /tmp; echo hello > /tmp/index.html
+        echo out; echo err >&2; httpd -p 8096 -h /www; echo hello > /www/index.html
         while :; do sleep 9999 & wait; done
   client: *all
 secrets: {password: {file: password}}"#;
@@ -52,11 +52,11 @@ async fn commands_reach_the_real_container_and_its_ends_reach_the_task() {
 
     home.sh("skep exec media kill -USR2 1");
     home.until("skep service ps --no-trunc home_media", "exit (7)");
-    home.until("skep exec media rm /tmp/index.html && echo removed", "removed");
+    home.until("skep exec media rm /www/index.html && echo removed", "removed");
     home.until("skep logs media", "the container is unhealthy");
     home.until("skep logs media", "goodbye");
 
-    home.until("skep exec media cat /tmp/index.html", "hello");
+    home.until("skep exec media cat /www/index.html", "hello");
     home.sh("skep down");
     home.wait_for_held(0);
 }
@@ -110,7 +110,7 @@ async fn a_project_goes_through_an_adoption_an_update_a_backup_a_rollback_and_th
         super::vpn::wait_for_traffic(&home);
     };
 
-    // Compose starts a guest before its tunnel is up, so the requests are counted from the adoption.
+    // Compose starts a guest before its tunnel is up, so the count begins at the adoption.
     save(1);
     home.sh("docker compose up -d --wait; docker compose exec -T zigbee sh -c 'echo lamp > /data/paired'");
     home.sh("iptables -t raw -Z; skep up --adopt --quiet");

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng, rngs::StdRng};
 use skep_ca::backoff::{Backoff, Policy};
 use skep_proto::{
     reason::Reason,

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_proto::skep::{NodeCommand, NodeReport, node_links_client::NodeLinksClient};
 use tokio::{
     sync::watch,

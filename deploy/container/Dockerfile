@@ -1,5 +1,5 @@
 # Skep in a container: docker build -f deploy/container/Dockerfile -t skep .
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked --bin skepd --bin skep

@@ -96,7 +96,7 @@ pub(crate) fn is_same_file(a: &Path, b: &Path) -> bool {
 
 /// Tells systemd that the daemon answers requests.
 pub fn notify_ready() {
-    if let Err(error) = sd_notify::notify(false, &[NotifyState::Ready]) {
+    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "notifying systemd failed");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{cmp::Ordering, fmt, str::FromStr};
 
-use rand::RngCore;
+use rand::Rng;
 
 /// Length of generated ids.
 pub const ID_LEN: usize = 25;
@@ -38,7 +38,7 @@ impl Id {
 
     /// A new random id: 17 random bytes with the top bit set, as a number in base 36, characters 1
     /// to 25 of it.
-    pub fn random(rng: &mut (impl RngCore + ?Sized)) -> Id {
+    pub fn random(rng: &mut (impl Rng + ?Sized)) -> Id {
         let mut raw = [0u8; 17];
         rng.fill_bytes(&mut raw);
         raw[0] |= 0x80;
@@ -182,7 +182,7 @@ macro_rules! typed_ids {
             pub const MAX: $name = $name(Id::MAX);
 
             /// A new random id.
-            pub fn random(rng: &mut (impl RngCore + ?Sized)) -> $name {
+            pub fn random(rng: &mut (impl Rng + ?Sized)) -> $name {
                 $name(Id::random(rng))
             }
 

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     interned::Interned,

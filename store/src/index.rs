@@ -9,7 +9,7 @@ use crate::key::Key;
 
 /// The keys of one object in an index that allows several (networks, secrets, configs). Most
 /// objects have few, so they are stored inline.
-pub type Keys = SmallVec<[Key; 4]>;
+pub type Keys = SmallVec<Key, 4>;
 
 /// The ids found by an index, in the order of its keys. May contain duplicates.
 pub type Ids<'a> = Box<dyn Iterator<Item = Id> + Send + 'a>;

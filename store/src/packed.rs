@@ -96,7 +96,7 @@ mod tests {
         assert!(is_large(&alike) && !is_large(&few));
         let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(1);
         let mut random = vec![0; 5_000];
-        rand::RngCore::fill_bytes(&mut rng, &mut random[1..]);
+        rand::Rng::fill_bytes(&mut rng, &mut random[1..]);
         random[0] = 8;
         assert_eq!(packed(&random), random);
         assert_eq!(plain_entry(random.clone().into()).unwrap(), random);

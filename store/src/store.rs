@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, rngs::StdRng};
 use skep_proto::swarmkit::ClusterSnapshot;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -57,7 +57,7 @@ pub struct Store {
 impl Store {
     /// Creates an empty store in the follower role. `clock` provides the objects' timestamps, `rng`
     /// the ids of log entries.
-    pub fn new(clock: Clock, rng: impl RngCore + Send + 'static) -> Store {
+    pub fn new(clock: Clock, rng: impl Rng + Send + 'static) -> Store {
         let committed = Arc::<Committed>::default();
         Store {
             inner: Arc::new(Inner {
@@ -70,7 +70,7 @@ impl Store {
 
     /// Creates an empty store with the system's clock and random source.
     pub fn system() -> Store {
-        Store::new(Arc::new(SystemTime::now), StdRng::from_os_rng())
+        Store::new(Arc::new(SystemTime::now), rand::make_rng::<StdRng>())
     }
 
     /// Returns the committed state in O(1). Waits at most for an entry that is being applied, never

@@ -10,7 +10,7 @@ use std::{collections::VecDeque, mem, sync::Arc};
 
 use bytes::Bytes;
 use prost_types::Timestamp;
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
@@ -73,7 +73,7 @@ struct Leadership {
 
 pub(crate) struct Writer {
     clock: Clock,
-    rng: Box<dyn RngCore + Send>,
+    rng: Box<dyn Rng + Send>,
     committed: Arc<Committed>,
     leading: Option<Leadership>,
     /// Ordered by ticket. Each builds on the one before, the first one on `committed`.
@@ -89,11 +89,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn new(
-        clock: Clock,
-        rng: Box<dyn RngCore + Send>,
-        committed: Arc<Committed>,
-    ) -> Writer {
+    pub(crate) fn new(clock: Clock, rng: Box<dyn Rng + Send>, committed: Arc<Committed>) -> Writer {
         Writer {
             clock,
             rng,

@@ -26,7 +26,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_proto::{ids::TaskId, swarmkit::TaskSpec};
 
 use crate::lifecycle::Work;

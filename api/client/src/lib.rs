@@ -15,6 +15,7 @@ pub mod entrance;
 pub mod events;
 pub mod identity;
 pub mod log_stream;
+mod long_lines;
 pub mod machines;
 pub mod query;
 pub mod sign_in;

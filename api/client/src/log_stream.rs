@@ -1,4 +1,4 @@
-//! Streams the logs of tasks. Each line is delivered once, also across a change of leader.
+//! Streams the logs of tasks. Each line arrives whole and once, also across a change of leader.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -13,7 +13,7 @@ use skep_proto::{
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status, Streaming};
 
-use crate::backend::Backend;
+use crate::{backend::Backend, long_lines::LongLines};
 
 /// The prefix of the managers' error for incomplete logs.
 pub const INCOMPLETE: &str = "warning: incomplete log stream.";
@@ -37,6 +37,10 @@ pub struct LogStream {
     /// The positions at the last interruption. Earlier lines are sent again, and are skipped.
     known: Positions,
     lost_at: Option<Instant>,
+    /// `None` if the reader wants each piece of a long line as it arrives.
+    long_lines: Option<LongLines>,
+    /// How the stream has ended, until the reader has had the unfinished lines.
+    end: Option<Result<(), Status>>,
 }
 
 impl LogStream {
@@ -54,11 +58,36 @@ impl LogStream {
             read: Positions::new(),
             known: Positions::new(),
             lost_at: None,
+            long_lines: Some(LongLines::default()),
+            end: None,
         }
+    }
+
+    /// Delivers a long line in the engine's pieces, for a reader that passes bytes on.
+    pub fn in_pieces(self) -> LogStream {
+        LogStream { long_lines: None, ..self }
     }
 
     /// Returns the next lines, or `None` at the end. An error is final.
     pub async fn next(&mut self) -> Result<Option<Vec<LogMessage>>, Status> {
+        let end = match self.end.take() {
+            Some(end) => end,
+            None => match self.receive().await.transpose() {
+                Some(Ok(lines)) => return Ok(Some(lines)),
+                Some(Err(status)) => Err(status),
+                None => Ok(()),
+            },
+        };
+
+        let unfinished = self.take_unfinished(None);
+        if unfinished.is_empty() {
+            return end.map(|()| None);
+        }
+        self.end = Some(end);
+        Ok(Some(unfinished))
+    }
+
+    async fn receive(&mut self) -> Result<Option<Vec<LogMessage>>, Status> {
         loop {
             let status = match &mut self.stream {
                 None => match self.subscribe().await {
@@ -66,6 +95,8 @@ impl LogStream {
                         self.stream = Some(stream);
                         self.lost_at = None;
                         self.known.clone_from(&self.read);
+                        // The nodes send these again from their start.
+                        self.take_unfinished(None);
                         continue;
                     }
                     Err(status) => status,
@@ -107,26 +138,43 @@ impl LogStream {
         Ok(self.backend.logs().subscribe_logs(request).await?.into_inner())
     }
 
-    /// Drops the lines that were delivered before an interruption, and advances the read positions.
-    fn unread(&mut self, mut lines: Vec<LogMessage>) -> Vec<LogMessage> {
-        lines.retain(|line| {
-            if is_notice(line) {
-                // A node resends its earlier lines when it reconnects.
+    /// Joins long lines, and drops the lines that were delivered before an interruption.
+    fn unread(&mut self, messages: Vec<LogMessage>) -> Vec<LogMessage> {
+        let mut lines = Vec::with_capacity(messages.len());
+        for message in messages {
+            if is_notice(&message) {
+                // A node resends its earlier lines when it reconnects, also an unfinished one.
                 self.known.clone_from(&self.read);
-                return true;
+                let node_id = message.context.as_ref().map(|context| context.node_id.as_str());
+                lines.extend(self.take_unfinished(node_id));
+                lines.push(message);
+                continue;
             }
-            let Some(at) = line.timestamp else { return true };
-            let task = line.context.as_ref().map(|c| c.task_id.as_str()).unwrap_or_default();
-            let moment = |t: &Timestamp| (t.seconds, t.nanos);
-            if self.known.get(task).is_some_and(|last| moment(last) >= moment(&at)) {
-                return false;
-            }
-            if self.read.len() < TASKS_REMEMBERED_MAX || self.read.contains_key(task) {
-                self.read.insert(task.to_owned(), at);
-            }
-            true
-        });
+            let line = match &mut self.long_lines {
+                Some(long_lines) => long_lines.add(message),
+                None => Some(message),
+            };
+            lines.extend(line.filter(|line| self.advance(line)));
+        }
         lines
+    }
+
+    /// Advances the read position to a line. Returns false if the line was delivered before.
+    fn advance(&mut self, line: &LogMessage) -> bool {
+        let Some(at) = line.timestamp else { return true };
+        let task = line.context.as_ref().map(|c| c.task_id.as_str()).unwrap_or_default();
+        let moment = |t: &Timestamp| (t.seconds, t.nanos);
+        if self.known.get(task).is_some_and(|last| moment(last) >= moment(&at)) {
+            return false;
+        }
+        if self.read.len() < TASKS_REMEMBERED_MAX || self.read.contains_key(task) {
+            self.read.insert(task.to_owned(), at);
+        }
+        true
+    }
+
+    fn take_unfinished(&mut self, node_id: Option<&str>) -> Vec<LogMessage> {
+        self.long_lines.as_mut().map_or_default(|lines| lines.take_unfinished(node_id))
     }
 }
 

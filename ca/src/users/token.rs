@@ -3,7 +3,7 @@
 
 use std::{fmt, str::FromStr};
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_proto::ids::base36;
 use zeroize::Zeroizing;
 

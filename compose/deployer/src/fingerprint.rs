@@ -7,7 +7,7 @@
 use std::num::NonZeroU32;
 
 use aws_lc_rs::pbkdf2::{PBKDF2_HMAC_SHA256, derive};
-use rand::RngCore;
+use rand::Rng;
 
 use crate::names::hex;
 
@@ -27,7 +27,7 @@ pub struct Fingerprint {
 
 impl Fingerprint {
     /// Computes the fingerprint of `data` with a new random salt.
-    pub fn new(data: &[u8], rng: &mut dyn RngCore) -> Fingerprint {
+    pub fn new(data: &[u8], rng: &mut dyn Rng) -> Fingerprint {
         let mut salt = [0; SALT_LEN];
         rng.fill_bytes(&mut salt);
         Fingerprint::with_salt(hex(&salt), data)

@@ -175,7 +175,7 @@ async function compareServices(page, metrics) {
     const shown = await verdictOf(
       page.getByRole('table', { name: 'Services' }).getByRole('row', { name }).locator('.status'),
     );
-    assert.equal(shown.split(' ')[0], classes[/** @type {keyof classes} */ (verdict)], name);
+    assert.equal(shown.split(' ')[0], classes[/** @type {keyof typeof classes} */ (verdict)], name);
     if (name === 'shop_report') continue;
 
     const value = (/** @type {string} */ kind) =>

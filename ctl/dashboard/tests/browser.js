@@ -10,7 +10,7 @@ import { setTimeout } from 'node:timers/promises';
 
 export const [link, packages] = process.argv.slice(2);
 const require = createRequire(`${packages}/`);
-/** @type {import('playwright-core')} */
+/** @type {typeof import('playwright-core')} */
 const { chromium } = require('playwright-core');
 export const axe = require.resolve('axe-core');
 

@@ -14,7 +14,7 @@ use skep_ctl_operations::{
     change::change,
     dry_run::DryRun,
     payloads, plan,
-    wait::{Operation, WaitOptions},
+    wait::{Until, WaitOptions},
 };
 use skep_deployer::{
     names::{OWN_LABELS, STACK_LABEL, with_suffix},
@@ -101,9 +101,8 @@ impl Replace {
             eprintln!("Warning: some services keep the old {}; repeat the command", S::NOUN);
         }
 
-        for service in &updated {
-            failures.extend(self.wait.wait(&connection, service, Operation::Update).await.err());
-        }
+        let outcomes = self.wait.wait_for_all(&connection, &updated, Until::Stable).await;
+        failures.extend(outcomes.into_iter().filter_map(Result::err));
         all_done(failures)
     }
 }

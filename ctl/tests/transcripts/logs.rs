@@ -65,6 +65,19 @@ fn each_log_line_names_its_source() {
 }
 
 #[test]
+fn the_pieces_of_a_long_line_are_joined_also_across_a_change_of_leader() {
+    let daemon = daemon();
+    let [a, b] = ["a", "b"].map(|letter| letter.repeat(16 * 1024));
+    let interrupted = vec![out(1, 60, "one\n"), out(1, 61, &a), Err(Status::unavailable(""))];
+    let mixed = vec![out(1, 61, &a), out(2, 62, &b), out(1, 61, &a), out(1, 61, "end\n")];
+    daemon.world().logs = vec![interrupted, mixed];
+
+    let printed = daemon.skep(&["service", "logs", "--raw", "--follow", "web"]);
+
+    assert!(printed == format!("one\n{a}{a}end\n{b}\n"), "{} bytes", printed.len());
+}
+
+#[test]
 fn until_leaves_out_later_lines() {
     let daemon = daemon();
     daemon.world().logs = vec![vec![out(1, 60, "one"), out(1, 61, "two")]];

@@ -17,8 +17,8 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Parser, value_parser};
-use mad_turmoil_rand::{SeedableRng as _, rngs::StdRng};
 use parking_lot::Mutex;
+use rand::{SeedableRng as _, rngs::StdRng};
 use rustix::time::{ClockId, clock_gettime};
 use skep_simulation::{Plan, timeline};
 use tempfile::TempDir;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The browser's driver and the accessibility check.
-pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
+pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.1", "axe-core@4.14.2"];
 /// The folder of the scripts that use a browser.
 pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ctl/dashboard/tests");
 

@@ -84,7 +84,7 @@ fn states_in(folder: &Path) -> Vec<ReleasedState> {
 }
 
 impl Release {
-    /// Unpacks the programs once for all runs, beside the running test.
+    /// Unpacks the programs once for all runs of a build, beside the running test.
     fn unpack(folder: &Path, state: ReleasedState) -> Release {
         let all = std::env::current_exe().unwrap().with_file_name("released");
         let programs = packages::installed(&all, state.name(), |programs| {

@@ -185,9 +185,8 @@ mod base64 {
         let decoded = BASE64_STANDARD.decode(&text).map(Bytes::from);
         decoded.map_err(|error| {
             let place = match error {
-                DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol(place, _) => {
-                    place
-                }
+                DecodeError::InvalidByte(place, _)
+                | DecodeError::InvalidLastSymbol { offset: place, .. } => place,
                 // The start of the incomplete group of four characters.
                 DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() & !3,
             };

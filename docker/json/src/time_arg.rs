@@ -43,7 +43,10 @@ fn parse_in(text: &str, local: &TimeZone) -> Result<TimeArg, InvalidValue> {
         Ok(at) => at,
         Err(_) => {
             let civil: DateTime = text.parse().map_err(|_| InvalidValue::new(invalid))?;
-            civil.to_zoned(local.clone()).map_err(|_| InvalidValue::new(invalid))?.timestamp()
+            civil
+                .to_zoned_datetime(local.clone())
+                .map_err(|_| InvalidValue::new(invalid))?
+                .timestamp()
         }
     };
     Ok(TimeArg::At(Timestamp { seconds: at.as_second(), nanos: at.subsec_nanosecond() }))

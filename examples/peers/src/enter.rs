@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use futures::future::join_all;
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_raft::{Member, RaftId, Start, StartError};
 use tokio::time::Instant;
 use tonic::{Code, Status};

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use skep_raft::{
     DataKey, Keyring,

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use http_body::Body as _;
+use tokio::sync::Semaphore;
 use tonic::body::Body;
 
 use crate::{
@@ -100,9 +101,10 @@ impl Call {
     }
 
     /// Runs the call for one turn.
-    pub fn run(&mut self, output: &mut Output) {
+    pub fn run(&mut self, output: &mut Output, large_windows: &Arc<Semaphore>) {
         self.waker.is_woken.store(false, SeqCst);
-        if let Some(credit) = self.request.as_ref().and_then(BodySender::take_credit) {
+        if let Some(credit) = self.request.as_ref().and_then(|body| body.take_credit(large_windows))
+        {
             output.window_update(self.stream, credit);
         }
         let waker = Waker::from(self.waker.clone());

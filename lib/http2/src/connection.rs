@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::task::AtomicWaker;
 use http::Request;
+use tokio::sync::Semaphore;
 use tonic::body::Body;
 
 use crate::{
@@ -15,12 +16,13 @@ use crate::{
     head::Head,
     hpack,
     output::{Output, SendWindow},
+    request_body::LARGE_WINDOWS_MAX,
 };
 
 /// The flow control window of the connection. It is replenished as data arrives, whether or not a
 /// handler reads it: the windows of the streams bound the memory, and an unread stream cannot block
 /// a heartbeat.
-const WINDOW_BYTES: u32 = 1024 * 1024;
+const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// The limit on how far stream resets may outnumber finished calls. A reset frees a place at once,
 /// so without a bound a peer could start calls faster than they are served (CVE-2023-44487).
 const RESETS_MAX: u32 = 1024;
@@ -70,6 +72,8 @@ pub struct Connection<H> {
     stream_window: u32,
     /// The part of the connection's window that the peer has used.
     window_used: u32,
+    /// Permits for request bodies to use the large window.
+    large_windows: Arc<Semaphore>,
     /// Streams that were reset, less the calls that have ended since.
     resets: u32,
     shutdown: Shutdown,
@@ -96,6 +100,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             last_stream: 0,
             stream_window: DEFAULT_WINDOW,
             window_used: 0,
+            large_windows: Arc::new(Semaphore::new(LARGE_WINDOWS_MAX)),
             resets: 0,
             shutdown: Shutdown::NotBegun,
         }
@@ -126,7 +131,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
         let mut first_next_time = 0;
         for (index, call) in self.calls.iter_mut().enumerate() {
             if self.output.takes_responses() && call.has_work(&self.output) {
-                call.run(&mut self.output);
+                call.run(&mut self.output, &self.large_windows);
                 first_next_time = index + 1;
             }
         }

@@ -2,7 +2,8 @@
 //! another task.
 //!
 //! The peer may send more only when the handler has read, so one window is the most that waits
-//! here.
+//! here. A long body gets a larger window, because a window is also the most that arrives in a
+//! round trip.
 
 use std::{
     pin::Pin,
@@ -13,12 +14,16 @@ use std::{
 use bytes::Bytes;
 use http_body::Frame;
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Status, body::Body};
 
 use crate::{error::Code, frame::DEFAULT_WINDOW};
 
 /// The window is opened again in steps of at least this size.
 const WINDOW_STEP: u32 = DEFAULT_WINDOW / 2;
+const LARGE_WINDOW: u32 = 1024 * 1024;
+/// How many bodies of a connection have the large window at a time.
+pub const LARGE_WINDOWS_MAX: usize = 4;
 
 /// How a request ended.
 #[derive(Clone, Copy)]
@@ -33,11 +38,16 @@ struct Queue {
     unread: Vec<u8>,
     /// The part of the window that the peer has used.
     used: u32,
+    large_window: Option<OwnedSemaphorePermit>,
     end: Option<End>,
     reader: Option<Waker>,
 }
 
 impl Queue {
+    fn window(&self) -> u32 {
+        if self.large_window.is_some() { LARGE_WINDOW } else { DEFAULT_WINDOW }
+    }
+
     /// Returns how much of the flow control window to give back, once enough has been read.
     fn credit(&self) -> Option<u32> {
         Some(self.used - self.unread.len() as u32).filter(|read| *read >= WINDOW_STEP)
@@ -58,7 +68,7 @@ impl BodySender {
     /// Adds data that takes `size` of the window.
     pub fn send(&self, data: &[u8], size: u32) -> Result<(), Code> {
         self.change(|queue| {
-            if queue.used + size > DEFAULT_WINDOW {
+            if queue.used + size > queue.window() {
                 return Err(Code::FlowControl);
             }
             queue.used += size;
@@ -72,9 +82,15 @@ impl BodySender {
     }
 
     /// Takes the credit to grant to the peer, if it is large enough to send a frame for it.
-    pub fn take_credit(&self) -> Option<u32> {
+    /// It includes the step to the large window, if one of the connection's is free.
+    pub fn take_credit(&self, large_windows: &Arc<Semaphore>) -> Option<u32> {
         let mut queue = self.0.lock();
-        queue.credit().inspect(|credit| queue.used -= credit)
+        let (credit, window_before) = (queue.credit()?, queue.window());
+        queue.used -= credit;
+        if queue.large_window.is_none() {
+            queue.large_window = large_windows.clone().try_acquire_owned().ok();
+        }
+        Some(credit + queue.window() - window_before)
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {

@@ -10,7 +10,8 @@ use std::{
 
 use axum::serve::Listener;
 use rustls::{
-    RootCertStore, ServerConfig,
+    ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
+    crypto::{CryptoProvider, aws_lc_rs},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     server::WebPkiClientVerifier,
 };
@@ -74,7 +75,7 @@ pub fn acceptor(
     key: &Path,
     client_ca: Option<&Path>,
 ) -> Result<TlsAcceptor, TlsError> {
-    let config = ServerConfig::builder();
+    let config = config_builder();
     let config = match client_ca {
         None => config.with_no_client_auth(),
         Some(path) => {
@@ -83,7 +84,8 @@ pub fn acceptor(
                 let added = roots.add(root);
                 added.map_err(|source| TlsError::NoCa { path: path.to_owned(), source })?;
             }
-            let clients = WebPkiClientVerifier::builder(Arc::new(roots)).build();
+            let clients =
+                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build();
             let clients =
                 clients.map_err(|source| TlsError::Verifier { path: path.to_owned(), source })?;
             config.with_client_cert_verifier(clients)
@@ -98,6 +100,16 @@ pub fn acceptor(
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(aws_lc_rs::default_provider())
+}
+
+fn config_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
+    ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports TLS 1.2 and 1.3")
+}
+
 /// Accepts TLS connections only of the client that has the self-signed certificate `client`.
 pub fn acceptor_for(
     client: CertificateDer<'static>,
@@ -106,9 +118,9 @@ pub fn acceptor_for(
 ) -> Result<TlsAcceptor, rustls::Error> {
     let mut roots = RootCertStore::empty();
     roots.add(client)?;
-    let clients = WebPkiClientVerifier::builder(Arc::new(roots)).build();
+    let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build();
     let clients = clients.map_err(|error| rustls::Error::General(error.to_string()))?;
-    let config = ServerConfig::builder().with_client_cert_verifier(clients);
+    let config = config_builder().with_client_cert_verifier(clients);
     Ok(TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key)?)))
 }
 

@@ -9,7 +9,7 @@
 use std::{fmt, sync::Arc};
 
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use skep_dispatcher::calling_node;
 use skep_objects::{
     quote::shown,
@@ -44,7 +44,7 @@ const TEXT_BYTES_MAX: usize = 256;
 #[derive(Clone)]
 pub struct AttachmentService {
     store: Store,
-    rng: Arc<Mutex<Box<dyn RngCore + Send>>>,
+    rng: Arc<Mutex<Box<dyn Rng + Send>>>,
 }
 
 impl fmt::Debug for AttachmentService {
@@ -55,7 +55,7 @@ impl fmt::Debug for AttachmentService {
 
 impl AttachmentService {
     /// Over this store; ids of attachments come from `rng`.
-    pub fn new(store: Store, rng: impl RngCore + Send + 'static) -> AttachmentService {
+    pub fn new(store: Store, rng: impl Rng + Send + 'static) -> AttachmentService {
         AttachmentService { store, rng: Arc::new(Mutex::new(Box::new(rng))) }
     }
 

@@ -25,7 +25,7 @@ impl RandomSource {
 
 #[cfg(test)]
 mod tests {
-    use rand::RngCore as _;
+    use rand::Rng as _;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use crate::clients::{install::node_package, machine::Machine};
 
-const PACKAGE: &str = "dockerode@4.0.9";
+const PACKAGE: &str = "dockerode@5.0.1";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/dockerode.js");
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_proto::skep::{GetRaftStatusRequest, InitRequest, JoinRequest};
 use skep_testkit::{
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions},

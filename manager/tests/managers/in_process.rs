@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_ca::{Clock, connect};
 use skep_node::{
     config::Config,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use skep_proto::{
     ids::ConfigId,
     swarmkit::{Annotations, Config, ConfigSpec},

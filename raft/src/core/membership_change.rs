@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{Answer, Core, Event, RequestId, view};
 use crate::{
@@ -334,6 +334,6 @@ impl Core {
 }
 
 /// Returns a raft id of 63 random bits, never zero, as in SwarmKit.
-pub fn random_raft_id(rng: &mut impl rand::Rng) -> RaftId {
+pub fn random_raft_id(rng: &mut impl rand::RngExt) -> RaftId {
     RaftId(rng.random_range(1..=i64::MAX as u64))
 }

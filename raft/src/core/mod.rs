@@ -44,7 +44,7 @@ use std::{sync::Arc, time::Duration};
 pub use address::candidate_addr;
 pub use output::{Answer, Envelope, Event, Output, Persist, RequestId};
 use raft::{RawNode, StateRole, eraftpb};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 pub use recover::{Restored, prepare};
 pub use writes::WRITES_IN_FLIGHT_MAX;
 

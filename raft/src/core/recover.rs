@@ -1,7 +1,7 @@
 //! Creates a member from the log store: bootstrap, join, restart, or recovery as the only member.
 
 use bytes::Bytes;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::membership_change::random_raft_id;
 use crate::{

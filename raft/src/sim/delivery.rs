@@ -1,6 +1,6 @@
 //! Message delivery and delivery reports: the work of a transport.
 
-use rand::Rng;
+use rand::RngExt;
 use skep_proto::raftpb;
 
 use super::event::{DeliveryReport, SimEvent};

@@ -1,7 +1,7 @@
 //! Drives a member like the node's task, event by event.
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use skep_proto::raftpb::MessageType;
 
 use super::event::SimEvent;

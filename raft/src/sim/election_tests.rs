@@ -1,6 +1,6 @@
 //! Tests of how long a group is without a leader, and that it holds no needless elections.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::event::SimEvent;
 use super::faults::DelayedFault;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::event::SimEvent;
 use super::invariants::{AppliedOnce, Violation};

@@ -1,7 +1,7 @@
 //! The simulated operator: adds, removes and moves members, transfers leadership, and retries until
 //! it succeeds.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::event::SimEvent;
 use super::node::{Asked, Place, State, addr, node_id};

@@ -1,7 +1,7 @@
 //! Derives a simulation's parameters from its seed: group size, duration, faults, settings.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng as _};
+use rand::{RngExt, SeedableRng as _};
 
 use super::sabotage::Sabotage;
 use crate::Timing;

@@ -1,6 +1,6 @@
 //! The log writer in virtual time.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::delivery::attach_as_etcd;
 use super::event::SimEvent;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::{Rng, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt, SeedableRng as _, rngs::StdRng};
 
 use crate::{
     Start, StopReason,

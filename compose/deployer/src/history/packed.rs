@@ -76,7 +76,7 @@ impl Packed {
 
 #[cfg(test)]
 mod tests {
-    use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
     use super::*;
 

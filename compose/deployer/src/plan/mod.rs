@@ -22,7 +22,7 @@ use std::{
 };
 
 use prost::Message as _;
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     https_route, project_networks,
     spec_change::{first_spec, stored_spec},
@@ -119,7 +119,7 @@ pub fn plan(
     swarm: Swarm<'_>,
     request: DeploymentRequest,
     now: Timestamp,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<Plan, Refused> {
     plan_for(Author::default(), swarm, request, now, rng)
 }
@@ -139,7 +139,7 @@ pub fn plan_for(
     swarm: Swarm<'_>,
     request: DeploymentRequest,
     now: Timestamp,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<Plan, Refused> {
     plan_as(Planner::Client, author, None, swarm, request, now, rng)
 }
@@ -152,7 +152,7 @@ pub fn plan_submitted(
     swarm: Swarm<'_>,
     request: DeploymentRequest,
     now: Timestamp,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<Plan, Refused> {
     plan_as(Planner::Leader, author, submitter, swarm, request, now, rng)
 }
@@ -164,7 +164,7 @@ fn plan_as(
     swarm: Swarm<'_>,
     request: DeploymentRequest,
     now: Timestamp,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<Plan, Refused> {
     let DeploymentRequest {
         stack,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use rand::RngCore;
+use rand::Rng;
 use skep_proto::skep::{
     Deployment, FileChange, ProjectFiles, StackContent, StackFile, StackService,
 };
@@ -25,7 +25,7 @@ pub fn from_file(
     tables: &Tables,
     stack: &str,
     file: StackFile,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<(StackContent, Vec<Version>), Refused> {
     let StackFile { networks, mut services, secrets, configs } = file;
     let stored = Stored::read(tables, planner);

@@ -5,7 +5,7 @@
 
 use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::node::has_no_engine;
 use skep_proto::{
     skep::{ChangeAction, PayloadChange, PayloadSummary},
@@ -76,7 +76,7 @@ impl Stored {
     }
 
     /// Finds the stored object that has the content of the file, or names a new one.
-    pub fn version(&self, stack: &str, mut wanted: Payload, rng: &mut dyn RngCore) -> Version {
+    pub fn version(&self, stack: &str, mut wanted: Payload, rng: &mut dyn Rng) -> Version {
         let file_name = wanted.name.clone();
         let known =
             self.by_name.get(&(wanted.kind, file_name.clone())).map_or(&[][..], Vec::as_slice);

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, fs, path::Path, time::Instant};
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{Files, file, service};
 

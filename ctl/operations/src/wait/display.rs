@@ -30,6 +30,8 @@ enum Kind {
         drawn: usize,
     },
     Lines {
+        /// The start of each line.
+        prefix: String,
         last: String,
         at: Option<Instant>,
         troubles: HashMap<String, String>,
@@ -39,14 +41,20 @@ enum Kind {
 impl Display {
     /// Creates a display that writes to standard error.
     pub fn on_stderr(quiet: bool) -> Display {
-        let kind = match (quiet, Stream::Err.is_terminal()) {
-            (true, _) => Kind::Quiet,
-            (false, true) => Kind::Terminal { drawn: 0 },
-            (false, false) => {
-                Kind::Lines { last: String::new(), at: None, troubles: HashMap::new() }
-            }
-        };
-        Display { kind }
+        if !quiet && Stream::Err.is_terminal() {
+            return Display { kind: Kind::Terminal { drawn: 0 } };
+        }
+        Display::in_lines(quiet, String::new())
+    }
+
+    /// Creates a display for one of several services. It redraws nothing, and names its service.
+    pub(super) fn beside_others(quiet: bool, service_name: &str) -> Display {
+        Display::in_lines(quiet, format!("{}: ", one_line(service_name)))
+    }
+
+    fn in_lines(quiet: bool, prefix: String) -> Display {
+        let lines = Kind::Lines { prefix, last: String::new(), at: None, troubles: HashMap::new() };
+        Display { kind: if quiet { Kind::Quiet } else { lines } }
     }
 
     /// Shows how far it is; `left` is how long it has to stay as it is.
@@ -86,7 +94,7 @@ impl Display {
                 lines.iter().for_each(|line| text.extend([line.as_str(), "\n"]));
                 out.write_all(text.as_bytes()).and_then(|()| out.flush())
             }
-            Kind::Lines { last, at, troubles } => {
+            Kind::Lines { prefix, last, at, troubles } => {
                 let over = verify.is_some();
                 let due = over || at.is_none_or(|at| now.duration_since(at) >= LINE_GAP);
                 let mut lines: Vec<String> = news(progress, troubles);
@@ -105,7 +113,7 @@ impl Display {
                     troubles.remove("verify");
                 }
                 lines.extend(verify);
-                lines.iter().try_for_each(|line| writeln!(out, "{line}"))
+                lines.iter().try_for_each(|line| writeln!(out, "{prefix}{line}"))
             }
         };
     }

@@ -20,6 +20,7 @@ pub use self::{
 
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use skep_ctl_base::{
     connect::Connection,
     console::was_interrupted,
@@ -42,6 +43,18 @@ use self::{deadline::Deadline, follow::ServiceWatcher};
 
 /// Interval at which the display is refreshed without a change, because it counts seconds.
 const TICK: Duration = Duration::from_secs(1);
+
+/// How many services are followed at once. Each has its own watch.
+const SERVICES_AT_ONCE: usize = 64;
+
+/// When a wait for a service is over.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Until {
+    /// Its tasks run, so the services that depend on it can start.
+    Running,
+    /// Its tasks have kept running for its monitor period, and its ports are open.
+    Stable,
+}
 
 /// The options of waiting.
 #[derive(Clone, Debug, clap::Args)]
@@ -104,11 +117,40 @@ impl WaitOptions {
         {
             eprintln!("Warning: {NOT_IN_ROLLBACKS}");
         }
+        let display = Display::on_stderr(self.quiet);
+        self.wait_until(connection, service, operation, Until::Stable, display).await
+    }
+
+    /// Waits for updated services at the same time, and returns the outcome of each in order.
+    pub async fn wait_for_all(
+        &self,
+        connection: &Connection,
+        services: &[Service],
+        until: Until,
+    ) -> Vec<Result<(), Failure>> {
+        let mut waits = Vec::new();
+        for service in services {
+            let display = match services {
+                [_] => Display::on_stderr(self.quiet),
+                _ => Display::beside_others(self.quiet, service.name()),
+            };
+            waits.push(self.wait_until(connection, service, Operation::Update, until, display));
+        }
+        stream::iter(waits).buffered(SERVICES_AT_ONCE).collect().await
+    }
+
+    async fn wait_until(
+        &self,
+        connection: &Connection,
+        service: &Service,
+        operation: Operation,
+        until: Until,
+        mut display: Display,
+    ) -> Result<(), Failure> {
         if self.is_detached() {
             return Ok(());
         }
-        let mut display = Display::on_stderr(self.quiet);
-        let outcome = self.follow(connection, service, operation, &mut display).await;
+        let outcome = self.follow(connection, service, operation, until, &mut display).await;
         display.end();
         if matches!(outcome, Err(Failure::Unfinished { .. } | Failure::NotConverged { .. }))
             && !was_interrupted()
@@ -116,7 +158,9 @@ impl WaitOptions {
             print_last_lines(connection, service, service.meta.and_then(|meta| meta.updated_at))
                 .await;
         }
-        outcome?;
+        if outcome.is_err() || until == Until::Running {
+            return outcome;
+        }
         check_ports(connection, std::slice::from_ref(service), &self.start()).await
     }
 
@@ -125,6 +169,7 @@ impl WaitOptions {
         connection: &Connection,
         service: &Service,
         operation: Operation,
+        until: Until,
         display: &mut Display,
     ) -> Result<(), Failure> {
         let name = service.name();
@@ -162,6 +207,12 @@ impl WaitOptions {
                 (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
                     display.show(&progress, None, now);
                     return Err(unfinished(why.clone()));
+                }
+                (Convergence::Converged { .. } | Convergence::AwaitsPromotion, _)
+                    if until == Until::Running =>
+                {
+                    display.show(&progress, None, now);
+                    return Ok(Progress::Done(()));
                 }
                 (Convergence::Converged { .. }, Some(Duration::ZERO)) => {
                     display.converged(&progress, &format!("service {name}"), now);

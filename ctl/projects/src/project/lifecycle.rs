@@ -13,7 +13,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::{
     change::change,
     task,
-    wait::{Operation, WaitOptions},
+    wait::{Until, WaitOptions},
 };
 use skep_deployer::{content::name, history::History};
 use skep_objects::{
@@ -120,7 +120,8 @@ impl Options {
             let depth = depth(&deployed, service.name());
             waves.entry(if verb == Verb::Stop { -depth } else { depth }).or_default().push(service);
         }
-        for wave in waves.into_values() {
+        let mut running = Vec::new();
+        while let Some((_, wave)) = waves.pop_first() {
             let mut changed = Vec::new();
             for service in &wave {
                 if verb == Verb::Stop
@@ -145,14 +146,43 @@ impl Options {
                     Err(failure) => failures.push(failure),
                 }
             }
-            for service in &changed {
-                match self.wait.wait(&session.connection, service, Operation::Update).await {
-                    Ok(()) => session.output.line(one_line(key(&stack, service.name())))?,
-                    Err(failure) => failures.push(failure),
-                }
+
+            // The next wave needs this one to run. All are watched together at the end.
+            if waves.is_empty() {
+                running.extend(changed);
+            } else {
+                let connection = &session.connection;
+                running.extend(
+                    self.await_all(connection, changed, Until::Running, &mut failures).await,
+                );
             }
         }
+
+        for service in
+            self.await_all(&session.connection, running, Until::Stable, &mut failures).await
+        {
+            session.output.line(one_line(key(&stack, service.name())))?;
+        }
         all_done(failures)
+    }
+
+    /// Returns the services whose wait has succeeded, and adds the errors of the others.
+    async fn await_all(
+        &self,
+        connection: &Connection,
+        services: Vec<Service>,
+        until: Until,
+        failures: &mut Vec<Failure>,
+    ) -> Vec<Service> {
+        let outcomes = self.wait.wait_for_all(connection, &services, until).await;
+        let mut succeeded = Vec::new();
+        for (service, outcome) in services.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(()) => succeeded.push(service),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        succeeded
     }
 
     /// Returns the stopped service; `None` under a stock leader, where it must be scaled.

@@ -12,7 +12,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::{
     change::{change, check_scaling, roll_back},
     dry_run::{self, DryRun},
-    wait::{Operation, WaitOptions},
+    wait::{Operation, Until, WaitOptions},
 };
 use skep_input::InvalidValue;
 use skep_proto::{
@@ -225,7 +225,7 @@ impl Scale {
         Ok(())
     }
 
-    /// Sets the number of tasks of each service, then waits for one after the other.
+    /// Sets the number of tasks of each service, then waits for all of them.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         if self.dry_run.is_asked() {
             return self.preview(session).await;
@@ -254,13 +254,8 @@ impl Scale {
             }
         }
 
-        for service in &scaled {
-            if let Err(failure) =
-                self.wait.wait(&session.connection, service, Operation::Update).await
-            {
-                failures.push(failure);
-            }
-        }
+        let outcomes = self.wait.wait_for_all(&session.connection, &scaled, Until::Stable).await;
+        failures.extend(outcomes.into_iter().filter_map(Result::err));
         stored::all_done(failures)
     }
 }

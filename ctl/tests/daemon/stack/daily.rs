@@ -50,6 +50,21 @@ fn services_are_stopped_started_and_restarted_in_the_order_of_their_dependencies
 }
 
 #[test]
+fn the_watch_of_one_started_service_delays_no_other() {
+    let daemon = deployed();
+    succeeds(&daemon, "skep stop -q && skep service update -d --update-monitor 1h shop_db");
+    daemon.write(
+        "start",
+        "skep start --wait 60s > progress 2>&1 & trap \"kill $!\" EXIT
+         until grep -q 'service shop_web converged' progress; do kill -0 $! || exit; sleep 0.1; done",
+    );
+
+    let progress = succeeds(&daemon, "sh start && cat progress");
+
+    assert!(progress.contains("shop_db: verify: waiting 3600 seconds"), "{progress}");
+}
+
+#[test]
 fn a_service_that_runs_once_and_succeeds_does_not_fail_start() {
     let daemon = Daemon::with_workers(1);
     daemon.write("compose.yaml", "name: shop\nservices: {once: {image: 'sim:job', restart: 'no'}}");

@@ -11,8 +11,7 @@ use skep_testkit::{
 
 use crate::daemon::skepd::programs;
 
-/// The last version for Node.js 20.
-const PROVIDER: &str = "oidc-provider@8.8.1";
+const PROVIDER: &str = "oidc-provider@9.17.0";
 
 #[test]
 fn people_and_pipelines_sign_in_through_key_rotation_and_an_outage() {

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context as _;
 use hyper::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_testkit::wait;
 
 use super::clients::request_json;

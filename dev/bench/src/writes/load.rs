@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::try_join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde::Serialize;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! The services of a history, and what their data must be.
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_objects::{data_names, labels};
 use skep_proto::swarmkit::{
     Annotations, ContainerSpec, Mount, ReplicatedService, ServiceSpec, TaskSpec,

@@ -6,7 +6,7 @@ mod rules;
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_node::daemon::{JoinOptions, State};
 use skep_objects::cluster;
 use skep_proto::swarmkit::{GlobalService, JoinTokens, service_spec::Mode};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_agent::link::{self, LinkConfig, REPORT_INTERVAL};
 use skep_ca::{PeerName, connect::Dial};
 use skep_client::containers::FrameSender;

@@ -8,7 +8,7 @@ mod rules;
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_agent::simulated::script::{self, CRASHING_DIGEST};
 use skep_deployer::{names::STACK_LABEL, references::container};
 use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, labels};

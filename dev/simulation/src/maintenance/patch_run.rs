@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_proto::{
     skep::{EmptyMachineRequest, shutdowns_client::ShutdownsClient},
     swarmkit::{

@@ -1,6 +1,6 @@
 //! Cluster volumes of each kind, and services that compete for them.
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_objects::cluster_volumes::{availability, name, status_on};
 use skep_proto::{
     skep::DetachVolumeRequest,

@@ -1,6 +1,6 @@
 //! Operations on canaries, revisions, sticky slots and scheduled jobs.
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_objects::{labels, names, task::is_alive};
 use skep_proto::{
     canary::step_message,

@@ -1,6 +1,6 @@
 //! A proxy, and services whose host names change.
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_objects::{https::PROXY_FOLDER, labels};
 use skep_proto::{
     skep::{AcmeAccount, SiteCertificate},

@@ -15,6 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rand::{
+    SeedableRng as _,
     rngs::StdRng,
     seq::{IndexedRandom as _, IteratorRandom as _},
 };
@@ -173,7 +174,7 @@ impl Operator {
     pub fn has_finished(&self, world: &World) -> Result<(), Violation> {
         let is_calling =
             self.round.iter().chain(&self.random_calls).any(|call| !call.is_finished());
-        match self.routine_calls(world, &mut self.rng.clone()).first() {
+        match self.routine_calls(world, &mut StdRng::seed_from_u64(0)).first() {
             Some(call) => Err(violation!("the operator still tries to {call}")),
             None if is_calling => Err(violation!("the operator waits for an answer")),
             None => Ok(()),
@@ -186,7 +187,7 @@ impl Operator {
             self.members.enter_swarm(world, &mut self.rng);
             if self.round.iter().all(JoinHandle::is_finished) {
                 self.number += 1;
-                let mut rng = self.rng.clone();
+                let mut rng = std::mem::replace(&mut self.rng, StdRng::seed_from_u64(0));
                 let calls = self.routine_calls(world, &mut rng);
                 self.rng = rng;
                 self.round = calls.into_iter().filter_map(|call| self.send(call, world)).collect();

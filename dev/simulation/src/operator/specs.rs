@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_agent::simulated::script;
 use skep_deployer::{names::STACK_LABEL, references::container};
 use skep_objects::labels;

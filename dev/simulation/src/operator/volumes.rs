@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_objects::{labels, names::hostname, node::has_no_engine};
 use skep_placement::{pinned_data::is_wrong, pins};
 use skep_proto::{

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_objects::{names::hostname, node::has_no_engine};
 use skep_proto::{
     skep::{DeadlineAction, DeploymentRequest, DrainRequest, deployment_request::Source},

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use rand::{Rng as _, seq::IteratorRandom as _};
+use rand::{RngExt as _, seq::IteratorRandom as _};
 use skep_deployer::history::IMAGE_ORIGIN;
 use skep_objects::autoscale::replicas;
 use skep_proto::skep::{DeploymentPlan, DeploymentRequest};

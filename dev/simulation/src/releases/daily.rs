@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_control::control::service as services;
 use skep_objects::containers::tasks_of;
 use skep_proto::{

@@ -13,7 +13,7 @@ mod swarm;
 
 use std::time::Duration;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_deployer::history::Record;
 use tokio::time::sleep;

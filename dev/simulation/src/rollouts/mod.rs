@@ -9,7 +9,7 @@ mod service;
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_proto::{
     skep::{PlanRequest, PlanResponse, SpecChange, scheduling_client::SchedulingClient},
     swarmkit::{Node, update_service_request::Rollback},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_ca::users::UserToken;
 use skep_client::channel::Channel;
 use skep_proto::skep::{self, Grant, Role, users_client::UsersClient};

@@ -6,7 +6,7 @@ pub mod requests;
 
 use std::{fs, path::Path, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_ca::users::UserToken;
 use skep_client::channel::{Channel, OnBehalfOf};
 use skep_proto::{

@@ -1,6 +1,6 @@
 //! The requests that the deployer sends. Many of them are not allowed.
 
-use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use skep_agent::simulated::script;
 use skep_objects::{labels, names, service::is_job_spec};
 use skep_proto::{

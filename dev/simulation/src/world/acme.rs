@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::{Rng as _, seq::IteratorRandom as _};
+use rand::{RngExt as _, seq::IteratorRandom as _};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair, date_time_ymd};
 use skep_https::{
     HttpsError,
@@ -81,7 +81,10 @@ fn sign(request: &[u8], url: &str) -> std::result::Result<String, rcgen::Error> 
     // Each history is on the 15th of January.
     request.params.not_before = date_time_ymd(2027, 1, 14);
     request.params.not_after = date_time_ymd(2027, 4, 14);
-    let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate()?);
+    let issuer = Issuer::new(
+        CertificateParams::default(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+    );
     Ok(request.signed_by(&issuer)?.pem())
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use tokio::{sync::watch, time::sleep};
 
 /// The longest sync of a working disk.

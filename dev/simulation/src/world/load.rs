@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_agent::fleet::Worker;
 use skep_proto::{skep::ResourceUsage, swarmkit::TaskState};
 use tokio::time::Instant;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use prost::bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use skep_test_storage::Storage;
 use tokio::time::sleep;

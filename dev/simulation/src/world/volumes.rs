@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prost::Message as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_agent::{fleet::Worker, link::REPORT_INTERVAL};
 use skep_client::containers::{FrameReceiver, FrameSender};
 use skep_proto::skep::{

@@ -4,7 +4,7 @@ use prost::{Message as _, bytes::Bytes};
 use prost_reflect::{
     Cardinality, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value,
 };
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_proto::engine::{PluginPrivilege, PluginSpec};
 
 /// Fields that are never set, by the message or the field around them, and why Docker's API does

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsStr, net::Ipv4Addr, path::Path, process::Command};
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{NetworkError, janitor::Janitor};
 use crate::command::run;

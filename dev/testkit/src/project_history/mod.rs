@@ -17,7 +17,7 @@ mod project;
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 pub use self::project::{Mount, Project, put, read};
 

@@ -8,7 +8,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 /// An unused address and port.
 pub fn free_loopback() -> io::Result<SocketAddr> {

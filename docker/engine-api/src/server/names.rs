@@ -1,6 +1,6 @@
 //! Names for services that a client created without one.
 
-use rand::{Rng, seq::IndexedRandom as _};
+use rand::{RngExt, seq::IndexedRandom as _};
 
 const FIRST: &str = "amber autumn bitter blue bold brisk bronze calm clear clever copper coral crisp curly dappled dusty \
     early earnest evening fair faint fluffy fragrant fresh frosty gentle gilded glossy golden green hardy hidden humble \
@@ -16,7 +16,7 @@ const SECOND: &str = "acorn alder aspen aster barley basil beech birch bramble b
     tulip vetch violet wasp wheat willow wren yarrow";
 
 /// A name such as `quiet_clover`.
-pub fn random(rng: &mut impl Rng) -> String {
+pub fn random(rng: &mut impl RngExt) -> String {
     let mut word = |words: &str| {
         let words: Vec<&str> = words.split_whitespace().collect();
         words.choose(rng).copied().unwrap_or_default().to_owned()

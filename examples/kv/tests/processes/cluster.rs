@@ -10,7 +10,7 @@ use std::{
 };
 
 use hyper::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tempfile::TempDir;
 
 use crate::client::request;

@@ -13,7 +13,7 @@ use std::{
 
 use hyper::Method;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use skep_raft::sim::invariants::linearizability::{Action, Operation, Verdict, check};
 
 use crate::{

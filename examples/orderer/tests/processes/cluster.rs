@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_orderer::wire::{StatusRequest, StatusResponse, orderer_client::OrdererClient};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_orderer::wire::Envelope;
 use tokio::{
     sync::{mpsc, watch},

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_orderer::{
     core::{
         envelope::Submission,

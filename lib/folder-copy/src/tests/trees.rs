@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use rustix::fs::{
     CWD, FallocateFlags, FileType, Mode, XattrFlags, fallocate, lgetxattr, lremovexattr, lsetxattr,
     mknodat,

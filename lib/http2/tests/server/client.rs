@@ -10,7 +10,7 @@ use h2::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::BodyExt as _;
-use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, body::Body};
 

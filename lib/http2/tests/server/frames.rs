@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_http2::ConnectionError;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -216,6 +216,21 @@ async fn a_new_setting_changes_the_windows_of_open_streams() {
         stream_window(8),
     ];
     assert_eq!(answers(&pieces).await, ["1: headers", "1: 10 bytes", "1: 2 bytes", "1: 5 bytes"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn four_long_bodies_at_a_time_get_a_large_window() {
+    let long_body =
+        |stream| [open(stream, "/echo"), frame(DATA, 0, stream, &[0; 16_384]).repeat(2)].concat();
+    let mut pieces = vec![greeting(), window(0, 1 << 20)];
+    pieces.extend([1, 3, 5, 7, 9].map(long_body));
+    pieces.extend([frame(RESET, 0, 1, &[0, 0, 0, 8]), long_body(11)]);
+
+    let answers = answers(&pieces).await;
+
+    let credits = answers.iter().filter_map(|line| line.split_once(": window ")?.1.parse().ok());
+    let are_large = Vec::from_iter(credits.map(|credit: u32| credit > 1_000_000));
+    assert_eq!(are_large, [true, true, true, true, false, true], "{answers:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -80,7 +80,8 @@ async fn attempt(
 }
 
 async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificate) -> Result<()> {
-    let key = KeyPair::generate().map_err(invalid)?.serialize_pem();
+    let key =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(invalid)?.serialize_pem();
     let begin = |current: &mut SiteCertificate| {
         current.order_key = key;
         schedule::note_attempt(current, https.now());

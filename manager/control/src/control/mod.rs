@@ -33,7 +33,7 @@ mod volume;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use skep_plugin_client::Plugins;
 use skep_proto::{
     ids::Id,
@@ -73,7 +73,7 @@ struct Shared {
     store: Store,
     group: Arc<dyn RaftGroup>,
     ca: Arc<dyn CaChange>,
-    rng: Arc<Mutex<Box<dyn RngCore + Send>>>,
+    rng: Arc<Mutex<Box<dyn Rng + Send>>>,
     /// Queries that visit many objects.
     queries: QueryPool,
     plugins: Plugins,
@@ -86,7 +86,7 @@ impl ControlService {
         store: Store,
         group: Arc<dyn RaftGroup>,
         ca: Arc<dyn CaChange>,
-        rng: impl RngCore + Send + 'static,
+        rng: impl Rng + Send + 'static,
     ) -> ControlService {
         let queries = QueryPool::new(store.clone(), group.clone(), QUERIES_MAX);
         let shared = Shared {

@@ -10,7 +10,7 @@ use std::{pin::pin, time::Duration};
 use bytes::{Buf as _, BytesMut};
 use futures::TryStreamExt as _;
 use prost::Message as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_input::duration::duration_text;
 use skep_proto::skep::{
     BackupRun, ResticCommand, ResticProgress, VolumeCommand, VolumeOperation,

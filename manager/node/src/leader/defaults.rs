@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rand::RngCore;
+use rand::Rng;
 use skep_allocator::ipam::DefaultPools;
 use skep_objects::{
     cluster,
@@ -147,7 +147,7 @@ pub fn founder(
 
 /// Builds the ingress network, which routes published ports. Every node needs an address in it, so
 /// it is larger than others, unless the operator chose a size for all networks.
-pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
+pub fn ingress(seed: &ClusterSeed, rng: &mut impl Rng) -> Network {
     let pools = DefaultPools::parse(&seed.default_address_pool, seed.subnet_size).ok();
     let pools = pools.filter(|_| seed.subnet_size == 0);
     let config = pools.and_then(|pools| pools.ingress_subnet()).map(|subnet| IpamConfig {
@@ -170,7 +170,7 @@ pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
 }
 
 /// Builds the networks that every engine on Linux has.
-pub fn predefined_networks(rng: &mut impl RngCore) -> Vec<Network> {
+pub fn predefined_networks(rng: &mut impl Rng) -> Vec<Network> {
     ["bridge", "host"]
         .map(|name| Network {
             id: NetworkId::random(rng).to_string(),

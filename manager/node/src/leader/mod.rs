@@ -13,7 +13,7 @@ mod maintenance;
 
 use std::sync::Arc;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_allocator::AllocatorStatus;
 use skep_ca::{Clock, SecurityConfig};
 use skep_control::random::RandomSource;

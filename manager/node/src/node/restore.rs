@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey, key_file::KeyFileState};
 use skep_objects::time::unix_seconds;
 use skep_placement::pinned_data::RESTORED_LABEL;
@@ -225,7 +225,7 @@ fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, 
 
 /// Returns a random raft ID that no current or removed member has.
 fn new_raft_id(members: &ClusterSnapshot) -> RaftId {
-    let mut rng = StdRng::from_os_rng();
+    let mut rng = rand::make_rng::<StdRng>();
     loop {
         let raft_id = rng.random_range(1..=i64::MAX as u64);
         let is_used = members.removed.contains(&raft_id)

@@ -22,11 +22,6 @@ const FIELDS: [(&str, &str); 6] = [
 
 /// Parses the words of an expression.
 pub(crate) fn parse(words: &[&str]) -> Result<Cron, InvalidValue> {
-    if let [word] = words
-        && word.eq_ignore_ascii_case("@midnight")
-    {
-        return parse(&["@daily"]);
-    }
     try_parse(words).ok_or_else(|| InvalidValue::new(wrong_field(words).unwrap_or(FORM.into())))
 }
 

@@ -108,7 +108,8 @@ impl Schedule {
                 .next_time_of_day(cron, Timestamp::from_second(after).ok()?)
                 .map(Timestamp::as_second),
             Times::Hourly(cron) => {
-                let start = Timestamp::from_second(after).ok()?.to_zoned(self.zone.clone());
+                let start =
+                    Timestamp::from_second(after).ok()?.to_zoned_datetime(self.zone.clone());
                 Some(cron.find_next_occurrence(&start, false).ok()?.timestamp().as_second())
                     .filter(|next| *next > after)
             }
@@ -117,7 +118,7 @@ impl Schedule {
 
     fn next_time_of_day(&self, cron: &Cron, after: Timestamp) -> Option<Timestamp> {
         // In UTC, the library matches the times that clocks show, each once.
-        let mut shown = self.zone.to_datetime(after).to_zoned(TimeZone::UTC).ok()?;
+        let mut shown = self.zone.to_datetime(after).to_zoned_datetime(TimeZone::UTC).ok()?;
         loop {
             shown = cron.find_next_occurrence(&shown, false).ok()?;
             let time = self.zone.to_ambiguous_timestamp(shown.datetime());
@@ -149,7 +150,7 @@ impl Schedule {
     /// Formats a time in the schedule's time zone.
     pub fn local_time(&self, time: i64) -> String {
         let time = Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
-        time.to_zoned(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
+        time.to_zoned_datetime(self.zone.clone()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
     }
 }
 

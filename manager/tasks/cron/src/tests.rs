@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_proto::{
     skep::{JobRun, JobRunState},

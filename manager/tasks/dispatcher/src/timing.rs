@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use skep_objects::cluster::DEFAULT_HEARTBEAT_PERIOD;
 
 /// Random deviation of each heartbeat period, so that nodes that registered together spread out.
@@ -101,7 +101,7 @@ pub const MANAGER_WEIGHT: i64 = 10;
 
 /// Returns the heartbeat period to give to a node: `period` plus or minus a random amount of up to
 /// `jitter`.
-pub fn jittered(period: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
+pub fn jittered(period: Duration, jitter: Duration, rng: &mut impl RngExt) -> Duration {
     // At least half of the configured period, however short that is.
     let jitter = jitter.min(period / 2);
     let off = rng.random_range(Duration::ZERO..=2 * jitter);

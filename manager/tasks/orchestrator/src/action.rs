@@ -2,7 +2,7 @@
 //! now, not what was right when it was queued.
 
 use prost::Message;
-use rand::RngCore;
+use rand::Rng;
 use skep_allocator::AllocationCache;
 use skep_objects::readiness::awaited_port;
 use skep_objects::{cron::as_job, task::state, task_source::TaskSource};
@@ -119,7 +119,7 @@ pub(super) fn apply(
     cache: &AllocationCache,
     action: &Action,
     started: UnixMicros,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<ActionOutcome, RecordError> {
     match action {
         Action::Reconcile(at) => reconcile(tx, cache, *at, started, rng),
@@ -173,7 +173,7 @@ fn reconcile(
     cache: &AllocationCache,
     at: SlotId,
     started: UnixMicros,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service_at(tx, at, tx.now()) else { return Ok(ActionOutcome::default()) };
     sticky::record(tx, service.source(), at)?;
@@ -208,7 +208,7 @@ fn replace(
     service: Option<SlotService>,
     at: SlotId,
     start_first: bool,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
@@ -239,7 +239,7 @@ fn fill(
     tx: &mut Tx,
     cache: &AllocationCache,
     at: SlotId,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service_at(tx, at, tx.now()) else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());

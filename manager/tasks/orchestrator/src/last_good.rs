@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     service::{can_mix_endpoints, is_global, is_job},
     settings::ServiceSettings,
@@ -286,7 +286,7 @@ impl<'a> SlotState<'a> {
         healthy: &[&'a Arc<Task>],
         eligibility: Eligibility,
         started: UnixMicros,
-        rng: &mut dyn RngCore,
+        rng: &mut dyn Rng,
         decision: &mut Decision,
     ) -> bool {
         if eligibility != Eligibility::Eligible

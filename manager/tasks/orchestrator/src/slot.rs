@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     cluster,
     node::is_down_or_removed,
@@ -119,7 +119,7 @@ impl<'a> SlotState<'a> {
     /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and
     /// stops replaced ones. For a global service it also creates the missing task, or stops one
     /// that should not be there.
-    pub(super) fn reconcile(&self, started: UnixMicros, rng: &mut dyn RngCore) -> Decision {
+    pub(super) fn reconcile(&self, started: UnixMicros, rng: &mut dyn Rng) -> Decision {
         // First, or the new task of the move could still replace the old one.
         if self.has_withdrawn_move() {
             let mut decision = self.give_up_move();
@@ -198,7 +198,7 @@ impl<'a> SlotState<'a> {
     }
 
     /// Updates the slot to the service's spec, with an existing up-to-date task or a new one.
-    pub(super) fn replace(&self, start_first: bool, rng: &mut dyn RngCore) -> Replacement {
+    pub(super) fn replace(&self, start_first: bool, rng: &mut dyn Rng) -> Replacement {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
         let holders = self.holders();
         let newest_clean = || holders.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
@@ -295,7 +295,7 @@ impl<'a> SlotState<'a> {
         healthy: &[&'a Arc<Task>],
         eligibility: Eligibility,
         started: UnixMicros,
-        rng: &mut dyn RngCore,
+        rng: &mut dyn Rng,
         decision: &mut Decision,
     ) -> bool {
         let Some((newest, others)) = failed.split_last() else { return false };
@@ -356,7 +356,7 @@ impl<'a> SlotState<'a> {
 
     /// Gives a vacant slot a task. Unless the service allows two at once, it waits for those that
     /// are still stopping.
-    pub(super) fn fill(&self, rng: &mut dyn RngCore, decision: &mut Decision) {
+    pub(super) fn fill(&self, rng: &mut dyn Rng, decision: &mut Decision) {
         let mut task = self.new_task(rng);
         let mut earlier = self.tasks.iter().chain(&self.outdated);
         if waits_for_client(&task) {
@@ -395,7 +395,7 @@ impl<'a> SlotState<'a> {
     pub(super) fn create(
         &self,
         desired: TaskState,
-        rng: &mut dyn RngCore,
+        rng: &mut dyn Rng,
         decision: &mut Decision,
     ) -> Arc<Task> {
         let mut task = self.new_task(rng);
@@ -407,7 +407,7 @@ impl<'a> SlotState<'a> {
     }
 
     /// Creates a new task for the slot.
-    pub(super) fn new_task(&self, rng: &mut dyn RngCore) -> Task {
+    pub(super) fn new_task(&self, rng: &mut dyn Rng) -> Task {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
         let mut task = new_task(cluster, self.source, self.at.slot, self.now, rng);
         count_restarts(&mut task, &self.tasks, self.now.into());
@@ -419,7 +419,7 @@ impl<'a> SlotState<'a> {
     }
 
     /// Creates a new task that starts while the old one is still serving.
-    pub(super) fn new_task_beside_old(&self, rng: &mut dyn RngCore) -> Task {
+    pub(super) fn new_task_beside_old(&self, rng: &mut dyn Rng) -> Task {
         let mut task = self.new_task(rng);
         self.source.spec().into_iter().for_each(|spec| readiness::mark(&mut task, spec));
         task

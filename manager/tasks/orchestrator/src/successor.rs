@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     readiness::is_ready,
     settings::ServiceSettings,
@@ -43,7 +43,7 @@ impl<'a> SlotState<'a> {
     pub(super) fn create_successor(
         &self,
         old: &Task,
-        rng: &mut dyn RngCore,
+        rng: &mut dyn Rng,
         decision: &mut Decision,
     ) -> Arc<Task> {
         let mut task = self.new_task(rng);

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     service::{is_global, is_job},
     task::{CREATED, is_wanted, state},
@@ -43,7 +43,7 @@ pub fn new_task(
     source: TaskSource<'_>,
     slot: Slot,
     now: Timestamp,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Task {
     let none = ServiceSpec::default();
     let service = source.service();

@@ -1,6 +1,6 @@
 //! `skep cp` and `docker cp` make the same of random trees, in both directions.
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::machine::Machine;
 

@@ -1,6 +1,6 @@
 //! Stock managers admit a Skep manager that has no space for their snapshot.
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_proto::skep::JoinRequest;
 use skep_testkit::{
     skepd_process::{SETTLE_LIMIT, Skepd},

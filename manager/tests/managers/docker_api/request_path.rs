@@ -191,7 +191,10 @@ impl Setup {
         let key = PrivateKeyDer::from_pem_file(self.certificates.path("client-key.pem")).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(read("ca.pem")).unwrap();
-        let config = ClientConfig::builder().with_root_certificates(roots);
+        let config = ClientConfig::builder_with_provider(skep_ca::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots);
         Arc::new(config.with_client_auth_cert(vec![read("client.pem")], key).unwrap()).into()
     }
 }

@@ -1,6 +1,6 @@
 //! Kills the managers in turn, at random times, while clients write.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_testkit::writers::Writers;
 
 use super::agreement::full_agreement;

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_proto::{
     skep::{DaemonState, InitRequest},
     swarmkit::KeyRotation,

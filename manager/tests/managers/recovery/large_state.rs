@@ -1,7 +1,7 @@
 //! A large state that a new manager receives by snapshot, although it is killed during the
 //! transfer.
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_proto::{
     skep::{InitRequest, JoinRequest},
     swarmkit::ListConfigsRequest,

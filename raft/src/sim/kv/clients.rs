@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::super::invariants::Violation;
 use super::super::invariants::linearizability::{self, Action, Operation, Verdict};

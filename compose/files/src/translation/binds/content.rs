@@ -187,7 +187,7 @@ impl Request<'_> {
 pub fn walk(
     all: WalkDir,
     mut is_wanted: impl FnMut(&Path) -> bool,
-) -> impl Iterator<Item = walkdir::Result<DirEntry>> {
+) -> impl Iterator<Item = Result<DirEntry, walkdir::Error>> {
     let is_content = |it: &DirEntry| !is_skipped(it.file_name()) && !is_lone_ignore_file(it.path());
     let entries = all.sort_by_file_name().into_iter();
     entries.filter_entry(move |it| it.depth() == 0 || is_content(it) && is_wanted(it.path()))

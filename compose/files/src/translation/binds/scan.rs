@@ -118,7 +118,7 @@ fn list(all: WalkDir, limit: (usize, u64), wanted: impl FnMut(&Path) -> bool) ->
     let (mut listing, mut bytes) = (Listing::new(), 0);
     for entry in walk(all, wanted) {
         let found = entry.as_ref().ok().and_then(|it| it.metadata().ok());
-        bytes += found.filter(Metadata::is_file).map_or(0, |it| it.len());
+        bytes += found.filter(|it| it.is_file()).map_or(0, |it| it.len());
         if listing.len() > limit.0 || bytes > limit.1 {
             return None;
         }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 
 /// Replaced by a name that is unique to the case, so that Compose can read many cases at once.
 pub const ID: &str = "%ID%";

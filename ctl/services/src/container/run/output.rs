@@ -187,7 +187,7 @@ impl Log<'_> {
         let selector =
             LogSelector { task_ids: vec![self.output.task_id.clone()], ..Default::default() };
         let options = LogSubscriptionOptions { follow, ..Default::default() };
-        let mut stream = LogStream::new(self.output.backend.clone(), selector, options);
+        let mut stream = LogStream::new(self.output.backend.clone(), selector, options).in_pieces();
         let mut read: HashMap<i32, Position> = HashMap::new();
         let failed = |status| Failure::call("read the log of the task")(status);
         while let Some(messages) = stream.next().await.map_err(failed)? {

@@ -204,11 +204,17 @@ macro_rules! change_references {
 
 change_references!(
     /// Changes the secrets of a container; one that goes to the same file replaces what went there.
-    secrets, "secret", SecretReference { secret_id, secret_name }, secret_reference
+    secrets,
+    "secret",
+    SecretReference { secret_id, secret_name },
+    secret_reference
 );
 change_references!(
     /// Changes the configs of a container; one that goes to the same file replaces what went there.
-    configs, "config", ConfigReference { config_id, config_name }, config_reference
+    configs,
+    "config",
+    ConfigReference { config_id, config_name },
+    config_reference
 );
 
 /// Changes the networks of a task.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use http::Method;
 use prost::Message as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::Serialize;
 use serde_json::Value;
 use skep_proto::{

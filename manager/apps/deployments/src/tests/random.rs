@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use skep_deployer::references::container;
 use skep_proto::{
     skep::{ChangeAction, DependencyCondition, DeploymentPlan, DeploymentRequest, StackFile},

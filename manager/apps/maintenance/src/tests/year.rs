@@ -1,7 +1,7 @@
 //! A year of windows. Registries fail, withdraw images and rebuild indexes, a mirror lags, and a
 //! login expires. Each morning, the user's expectations are checked.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_objects::labels::VOLUME_BACKUP;
 use skep_proto::skep::NewImage;
 use skep_records::image_updates::{digest_in, image_of};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, channel::mpsc};
-use rand::Rng as _;
+use rand::RngExt as _;
 use skep_objects::service::is_job;
 use skep_proto::skep::{
     VolumeCommand, VolumeFacts, VolumeOperation,

@@ -73,11 +73,12 @@ impl Swarm {
 
     /// Starts all loops anew.
     pub fn change_leader(&mut self) {
-        let rng = StdRng::seed_from_u64(self.leaders);
+        let seed = self.leaders;
+        let rng = || StdRng::seed_from_u64(seed);
         let (reports, nodes) = (self.volumes.reports.clone(), self.nodes.clone());
         let engines = Engines { reports, nodes, starts: self.starts.clone() };
-        self.leader.begin_leadership(Box::new(engines), rng.clone());
-        self.leader.loops.spawn(self.volumes.clone().run(rng));
+        self.leader.begin_leadership(Box::new(engines), rng());
+        self.leader.loops.spawn(self.volumes.clone().run(rng()));
     }
 
     /// Creates or updates a service, and gives it time to start.

@@ -8,7 +8,7 @@ mod past_outages;
 mod world;
 mod wrong_date;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_proto::skep::{NotificationFormat as Format, NotificationItem as Item};
 use skep_work::{Activity, failures};
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use skep_api::{ChannelPool, GrpcTransport, RaftDial, RaftServices, raft_transport::Refusal};
 use skep_raft::{
     Config as RaftConfig, Keyring, NodeHandle, RaftId, StartError,

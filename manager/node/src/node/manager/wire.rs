@@ -3,7 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use skep_api::{
     ChannelPool, Gateway, GatewayContext, Health, ManagerProcess, gateway::RefusedCalls,
     routes::Listener,
@@ -109,7 +109,7 @@ impl Frontend {
         let raft_runtime = raft_thread.runtime().clone();
 
         let store_clock = clock.clone();
-        let random = RandomSource::new(StdRng::from_os_rng());
+        let random = RandomSource::new(rand::make_rng::<StdRng>());
         let store = Store::new(Arc::new(move || store_clock.now()), random.rng());
         let pool = ChannelPool::new(Arc::new(security.clone()));
         let leader = DeferredLeader::default();

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use skep_ca::{
     Credentials, Identity, JoinToken, Kek, NodeKey, Role, RootCa, SecurityConfig, UnlockKey,
 };
@@ -36,7 +36,7 @@ impl NodeStarter<'_> {
         let advertise_ip = self.advertise_ip(None).await?;
         let now = self.clock.now();
         let root = RootCa::generate(now).map_err(|error| identity_error(&error))?;
-        let cluster_id = ClusterId::random(&mut StdRng::from_os_rng());
+        let cluster_id = ClusterId::random(&mut rand::make_rng::<StdRng>());
         let Issued { identity, credentials } =
             issue(&root, cluster_id, options.node_cert_expiry, now)?;
 
@@ -113,7 +113,7 @@ pub fn issue(
     lifetime: Duration,
     now: SystemTime,
 ) -> Result<Issued, NodeError> {
-    let node_id = NodeId::random(&mut StdRng::from_os_rng());
+    let node_id = NodeId::random(&mut rand::make_rng::<StdRng>());
     let identity = Identity { node_id, role: Role::Manager, cluster_id };
     let key = NodeKey::generate().map_err(|error| identity_error(&error))?;
     let csr = key.request().map_err(|error| identity_error(&error))?;

@@ -7,7 +7,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use skep_access::spec::Checker;
 use skep_ca::Clock;
 use skep_control::{audit_summary, query::QueryPool};

@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use skep_proto::swarmkit::{Cluster, endpoint_spec::ResolutionMode, port_config::PublishMode};
 use skep_store::{LogEntry, Object, Proposer, Refusal, UpdateError, View};
 
@@ -264,7 +264,7 @@ impl History {
         let networks: Vec<_> =
             view.all::<Network>().filter(|n| !skep_objects::network::is_ingress(n)).collect();
         let count = self.rng.random_range(0..3);
-        let chosen = networks.choose_multiple(&mut self.rng, count);
+        let chosen = networks.sample(&mut self.rng, count);
         let targets =
             chosen.map(|n| NetworkAttachmentConfig { target: n.id.clone(), ..Default::default() });
         let networks: Vec<_> = targets.collect();

@@ -6,7 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_objects::cluster::DEFAULT_HEARTBEAT_PERIOD;
 
 use super::*;

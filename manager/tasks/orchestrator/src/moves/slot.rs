@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::RngCore;
+use rand::Rng;
 use skep_objects::{
     service::is_job,
     task::{id, is_alive, state},
@@ -125,7 +125,7 @@ pub(crate) fn updated_at(task: &Task) -> UnixMicros {
 impl SlotState<'_> {
     /// Begins to move the slot's only task. A task moves to rebalance only if it is marked, so that
     /// one that was replaced meanwhile stays.
-    pub(super) fn begin_move(&self, reason: MoveReason, rng: &mut dyn RngCore) -> Decision {
+    pub(super) fn begin_move(&self, reason: MoveReason, rng: &mut dyn Rng) -> Decision {
         let wanted = self.wanted();
         let mut decision = Decision { in_progress: wanted.len() > 1, ..Decision::default() };
         let [old] = wanted[..] else { return decision };

@@ -1,6 +1,6 @@
 //! The transactions of moves.
 
-use rand::RngCore;
+use rand::Rng;
 use skep_allocator::AllocationCache;
 use skep_proto::{
     ids::NodeId,
@@ -24,7 +24,7 @@ pub(crate) fn begin(
     cache: &AllocationCache,
     at: SlotId,
     reason: MoveReason,
-    rng: &mut dyn RngCore,
+    rng: &mut dyn Rng,
 ) -> Result<ActionOutcome, StoreError> {
     change(tx, cache, at, |slot| slot.begin_move(reason, rng))
 }

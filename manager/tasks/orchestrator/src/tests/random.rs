@@ -2,7 +2,7 @@
 //! back, tasks fail, leaders change. The watchdog looks on; in the end everything is as the specs
 //! say.
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_objects::task::state;
 use skep_proto::{
     ids::ServiceId,

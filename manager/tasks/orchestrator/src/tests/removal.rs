@@ -85,7 +85,7 @@ async fn a_new_leader_takes_up_tasks_whose_service_is_gone() {
         TaskSource::current(&service),
         Slot::Number(7),
         Default::default(),
-        &mut world.rng.clone(),
+        &mut world.rng,
     );
     world.write(|tx| tx.create(task).map(drop)).await;
     world.settle().await;

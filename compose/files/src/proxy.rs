@@ -54,7 +54,7 @@ impl ProxyFile<'_> {
         format!(
             include_str!("proxy.yaml.in"),
             name = STACK,
-            network_keys = format!("proxy{}", String::from_iter(keys)),
+            network_keys = format_args!("proxy{}", String::from_iter(keys)),
             project_networks = String::from_iter(project_networks),
             projects_label = PROJECTS_LABEL,
             projects = settings.projects,

@@ -39,6 +39,7 @@ enum Change {
     Unhealthy,
     OutOfMemory,
     OwnerEnded,
+    EngineEnds,
     Exited(io::Result<u8>),
 }
 
@@ -46,6 +47,7 @@ enum Change {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     OwnerEnded,
+    EngineEnds,
     Unhealthy,
     Asked,
 }
@@ -156,8 +158,8 @@ impl Holder {
         loop {
             let to_stop = match self.events.recv().map_err(io::Error::other)? {
                 Event::Stop => {
-                    // An engine that shuts down stops all containers at once.
-                    if guests.has_any() && engine().act("GET /_ping").is_err() {
+                    // Before version 25, this is the first sign that the engine shuts down.
+                    if guests.has_any() && !engine().answers() {
                         network::disconnect(&self.own)?;
                     }
                     Reason::Asked
@@ -174,6 +176,12 @@ impl Holder {
                     let code = code?;
                     let _ = output.join();
                     return Ok((code, reason));
+                }
+                Event::Of(_, Change::EngineEnds) if !guests.has_any() => continue,
+                // The engine is about to stop the VPN and its guests at once.
+                Event::Of(_, Change::EngineEnds) => {
+                    network::disconnect(&self.own)?;
+                    Reason::EngineEnds
                 }
                 Event::Of(_, Change::Healthy) if is_healthy || reason.is_some() => continue,
                 Event::Of(_, Change::Healthy) => {
@@ -231,9 +239,10 @@ impl Holder {
             }
         });
 
-        if let Some(lease) = lease {
-            let report = self.reporter(id);
-            lease.on_end(move || report(Change::OwnerEnded))?;
+        let report = self.reporter(id);
+        match lease {
+            None => engine().on_end(move || report(Change::EngineEnds))?,
+            Some(lease) => lease.on_end(move || report(Change::OwnerEnded))?,
         }
         let check = engine().inspect(id)?["Config"]["Healthcheck"]["Test"].take();
         engine().act(&format!("POST /containers/{id}/start"))?;

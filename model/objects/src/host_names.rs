@@ -36,7 +36,7 @@ impl HostNames {
     pub fn parse(value: &str) -> HostNames {
         let entry = |text: &str| {
             let (slot, name) = text.split_once('=')?;
-            Some((slot.parse().ok()?, name.to_owned())).filter(|_| is_valid(name))
+            is_valid(name).then_some((slot.parse().ok()?, name.to_owned()))
         };
         HostNames(value.split(',').filter_map(entry).collect())
     }

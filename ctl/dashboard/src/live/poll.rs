@@ -42,7 +42,7 @@ pub async fn run(live: Live, channel: Channel) {
     let mut sampler = Sampler::default();
     let mut daemon = DaemonClient::new(channel.clone());
     let mut raft_admin = RaftAdminClient::new(channel);
-    for number in 0_u32.. {
+    for number in 0..=u32::MAX {
         ticks.tick().await;
         let status = within(daemon.get_status(GetStatusRequest {})).await;
         let request = GetRaftStatusRequest {};

@@ -58,7 +58,7 @@ impl Series {
             }
         }
         let mut file = self.open()?;
-        let (length, mut last) = (file.metadata()?.len(), [b'\n']);
+        let (length, mut last) = (file.metadata()?.len(), *b"\n");
         if length > 0 {
             file.read_exact_at(&mut last, length - 1)?;
         }

@@ -37,7 +37,7 @@ async fn an_engine_that_refuses_connections_has_the_grace_of_a_small_swarm() {
         replaced.run(Disconnect::Caller);
         running.heartbeat("w", &session).await.unwrap();
         sleep(seconds(2)).await;
-        let port = Some(port).filter(|_| port_stays);
+        let port = port_stays.then_some(port);
         on_disconnect.run(Disconnect::Caller);
         let closed = Instant::now();
         while running.stored("w").0 != State::Down && closed.elapsed() < seconds(60) {

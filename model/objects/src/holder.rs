@@ -6,10 +6,15 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 use skep_proto::{
     pairing::{self, HOLDER_LABEL},
-    swarmkit::{ContainerSpec, Node, TaskSpec},
+    swarmkit::{ContainerSpec, Node, Service, TaskSpec},
 };
+use skep_store::{By, Tables};
 
-use crate::{labels::InvalidLabel, node::has_no_engine};
+use crate::{
+    containers::{is_running, tasks_of},
+    labels::InvalidLabel,
+    node::has_no_engine,
+};
 
 /// The label of a container spec that has the fields.
 pub const LABEL: &str = "skep.container";
@@ -94,6 +99,20 @@ impl Fields {
 /// Whether a task with this spec needs a holder.
 pub fn is_needed(task: Option<&TaskSpec>) -> bool {
     task.and_then(TaskSpec::container).is_some_and(|it| it.labels.contains_key(LABEL))
+}
+
+/// Returns the name of the service whose network this one uses.
+pub fn owner_of(service: &Service) -> Option<String> {
+    Fields::of(service.spec.as_ref()?.task.as_deref())?.network_of
+}
+
+/// Returns the name of a guest's owner, if no task of that runs. The guest's holder then waits
+/// without a container, although its task counts as running.
+pub fn missing_owner(tables: &Tables, service: &Service) -> Option<String> {
+    owner_of(service).filter(|name| {
+        let owner = tables.find_one::<Service>(By::Name(name.clone()));
+        !owner.is_some_and(|owner| tasks_of(tables, owner).any(is_running))
+    })
 }
 
 /// Whether the node has the holder's program. Also true for simulated workers, which run nothing.

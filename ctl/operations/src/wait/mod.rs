@@ -15,7 +15,7 @@ pub use skep_deployer::convergence::Operation;
 pub use self::{
     display::Display,
     last_lines::{LastLines, print_last_lines},
-    ports::check_ports,
+    ports::{check_ports, health},
 };
 
 use std::time::Duration;

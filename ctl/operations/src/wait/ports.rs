@@ -89,7 +89,8 @@ async fn check_ingress(
     Ok(())
 }
 
-async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
+/// Fetches the health of all services.
+pub async fn health(connection: &Connection) -> Result<Vec<ServiceHealth>, Failure> {
     let request = connection.request(ListServiceHealthRequest::default());
     match connection.diagnosis().list_service_health(request).await {
         Ok(reply) => Ok(reply.into_inner().services),

@@ -19,6 +19,7 @@ use skep_deployer::{content::name, history::History};
 use skep_objects::{
     autoscale::replicas,
     cron::{is_scheduled, is_suspended},
+    holder::owner_of,
     service::is_job,
     task::is_alive,
     update_phase::UpdatePhase,
@@ -108,9 +109,9 @@ impl Options {
             if verb == Verb::Stop {
                 warn_of_schedules(&jobs);
             }
-        } else if verb == Verb::Restart {
+        } else if verb != Verb::Stop {
             let all = list::services(&session.connection, &stack).await?;
-            add_dependents(&mut services, all, &deployed);
+            add_dependents(&mut services, all, &deployed, verb);
         }
         refuse_obstacles(&stack, &services, verb)?;
 
@@ -210,21 +211,30 @@ impl Options {
     }
 }
 
-/// Adds the running services that depend on one of the `chosen` with `restart: true`.
-fn add_dependents(chosen: &mut Vec<Service>, mut others: Vec<Service>, deployed: &[StackService]) {
+/// Adds the services that are not stopped, and follow one of the `chosen`. In a restart, those
+/// depend on it with `restart: true`. In a start, they use its network, and may have given up.
+fn add_dependents(
+    chosen: &mut Vec<Service>,
+    mut others: Vec<Service>,
+    deployed: &[StackService],
+    verb: Verb,
+) {
     others.retain(|other| {
         !is_job(other)
             && other.spec.as_ref().and_then(replicas) != Some(0)
             && chosen.iter().all(|service| service.id != other.id)
     });
     let mut next = 0;
-    while let Some(restarted) = chosen.get(next).map(|service| service.name().to_owned()) {
+    while let Some(followed) = chosen.get(next).map(|service| service.name().to_owned()) {
         chosen.extend(others.extract_if(.., |other| {
+            if verb == Verb::Start {
+                return owner_of(other).is_some_and(|owner| owner == followed);
+            }
             let release =
                 deployed.iter().filter(|release| name(release.spec.as_ref()) == other.name());
             release
                 .flat_map(|release| &release.after)
-                .any(|after| after.restart && after.service == restarted)
+                .any(|after| after.restart && after.service == followed)
         }));
         next += 1;
     }

@@ -10,8 +10,12 @@ use skep_ctl_base::{
     output::Format,
     session::Session,
 };
-use skep_ctl_operations::placement::{NODES_SHOWN, placement_lines};
+use skep_ctl_operations::{
+    placement::{NODES_SHOWN, placement_lines},
+    wait::health,
+};
 use skep_docker_json::{time, words};
+use skep_objects::local_ports;
 use skep_proto::skep::{
     ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, TaskExplanation,
     explain_request,
@@ -36,8 +40,12 @@ pub struct Explain {
 impl Explain {
     /// Prints the explanation.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let mut has_local_ports = false;
         let subject = match subject(&session.connection, &self.subject).await? {
-            Subject::Service(service) => explain_request::Subject::ServiceId(service.id),
+            Subject::Service(service) => {
+                has_local_ports = !local_ports::of_service(&service).is_empty();
+                explain_request::Subject::ServiceId(service.id)
+            }
             Subject::Task(task) => explain_request::Subject::TaskId(task.id),
         };
         let request = session.connection.request(ExplainRequest { subject: Some(subject) });
@@ -51,6 +59,12 @@ impl Explain {
             &mut explained.tasks,
         )
         .await;
+
+        if has_local_ports {
+            let mut all = health(&session.connection).await?.into_iter();
+            let own = all.find(|health| health.service_id == explained.service_id);
+            explained.notes.extend(own.map_or_default(|health| health.closed_ports));
+        }
 
         let refused = |error: FieldsError| Failure::Usage(format!("--format: {error}"));
         match &self.format {

@@ -1,7 +1,7 @@
 //! Checks everything that a plan creates or updates by the rules of the Control service, before
 //! anything is written.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use skep_access::{name_conflicts, spec::Checker};
 use skep_deployer::{
@@ -9,11 +9,18 @@ use skep_deployer::{
     payload::{Kind, Payload},
     references::{by_id, container, without_missing},
 };
-use skep_objects::{https_route::password_secret, labels::HTTPS_PASSWORD};
+use skep_objects::{
+    containers::{is_running, tasks_of},
+    https_route::password_secret,
+    labels::HTTPS_PASSWORD,
+    local_ports::{self, LocalPort},
+    node::is_engine,
+    volumes::spec_name,
+};
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{ChangeAction, SpecChange},
-    swarmkit::{Service, ServiceSpec, container_spec::PullOptions},
+    skep::{ChangeAction, DeploymentPlan, SpecChange},
+    swarmkit::{Node, Service, ServiceSpec, container_spec::PullOptions},
 };
 use skep_store::{By, Tables};
 
@@ -47,7 +54,46 @@ pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
         service_spec(tables, old, whole, &existing, kind)
             .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
     }
+    local_ports_are_free(tables, &plan.changes)?;
     skep_deployer::check_data_groups(tables, &plan.changes)
+}
+
+/// Refuses a port on one address that a service outside the plan uses, if the swarm has only one
+/// node for both.
+fn local_ports_are_free(tables: &Tables, plan: &DeploymentPlan) -> Result<(), Refused> {
+    let socket = |port: &LocalPort| (port.address, port.is_udp);
+    let mut added = HashMap::new();
+    for change in &plan.services {
+        let old = HashSet::<_>::from_iter(
+            change.old.iter().flat_map(local_ports::of).map(|it| socket(&it)),
+        );
+        let new = change.new.iter().flat_map(local_ports::of).map(|port| socket(&port));
+        added.extend(
+            new.filter(|socket| !old.contains(socket)).map(|socket| (socket, &change.name)),
+        );
+    }
+    if added.is_empty() || tables.all::<Node>().filter(|node| is_engine(node)).nth(1).is_some() {
+        return Ok(());
+    }
+
+    let changed = plan.services.iter().filter(|change| change.action() != ChangeAction::Keep);
+    let changed = HashSet::<_>::from_iter(changed.map(|change| change.name.as_str()));
+    for other in tables.all::<Service>() {
+        let Some(spec) = other.spec.as_ref().filter(|it| !changed.contains(spec_name(it))) else {
+            continue;
+        };
+        let taken =
+            local_ports::of(spec).into_iter().find_map(|port| added.get_key_value(&socket(&port)));
+        if let Some(((address, _), name)) =
+            taken.filter(|_| tasks_of(tables, other).any(is_running))
+        {
+            let other = spec_name(spec);
+            return Err(Refused(format!(
+                "service {name}: {other} has the port {address}. Stop that service or choose another port; if you have renamed it, add --remove-orphans"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a plan whose names conflict with others on the proxy's network, and returns a warning

@@ -148,7 +148,12 @@ impl Answerer {
                 axum::response::IntoResponse::into_response(axum::Json(listeners))
             }
             Operation::State => {
-                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });
+                let mut state = container["State"].clone();
+                // A holder's own check fails when it ends, and says nothing about the service.
+                if is_holder(&container) {
+                    state["Health"] = Value::Null;
+                }
+                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": state, "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });
                 axum::response::IntoResponse::into_response(axum::Json(state))
             }
             Operation::PutArchive => {

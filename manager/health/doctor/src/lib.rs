@@ -18,6 +18,7 @@ mod deployments;
 mod encryption;
 mod engine_versions;
 mod failures;
+mod guests;
 mod health;
 mod https;
 mod image_updates;
@@ -144,6 +145,7 @@ const CHECKS: &[Check] = &[
     rollouts::rolled_back_updates,
     restarts::failing_tasks,
     restarts::first_failures,
+    guests::without_owner,
     workloads::sticky_slots,
     workloads::canaries,
     workloads::scheduled_jobs,

@@ -65,6 +65,7 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
         }
         crate::ipvs::add_to_health(&mut health, service, ipvs);
         crate::local_ports::add_to_health(&mut health, facts, service);
+        crate::guests::add_to_health(&mut health, facts, service);
         let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
             let key = (name.as_str(), service.id.as_str());
             let evidence = Evidence {

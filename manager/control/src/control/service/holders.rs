@@ -1,11 +1,13 @@
 //! The label with the fields that need a holder.
 
 use skep_objects::{
-    holder::{Fields, LABEL},
+    autoscale::replicas,
+    holder::{Fields, LABEL, owner_of},
     names,
     node::manager_without_holders,
+    volumes::spec_name,
 };
-use skep_proto::swarmkit::ServiceSpec;
+use skep_proto::swarmkit::{Service, ServiceSpec};
 use skep_store::Tables;
 
 use crate::control::errors::ControlError;
@@ -17,6 +19,10 @@ pub(super) fn check_new(
     new: &ServiceSpec,
 ) -> Result<(), ControlError> {
     let Some(container) = new.container() else { return Ok(()) };
+    if container.labels.contains_key(LABEL) && replicas(new) > old.and_then(replicas).max(Some(1)) {
+        check_has_no_guest(tables, spec_name(new))?;
+    }
+
     let had = old.and_then(|old| old.container()?.labels.get(LABEL));
     if container.labels.get(LABEL).is_none_or(|value| Some(value) == had) {
         return Ok(());
@@ -28,6 +34,17 @@ pub(super) fn check_new(
         Some(manager) => Err(ControlError::Precondition(format!(
             "the manager {} would start the tasks without the fields in {LABEL}; first upgrade it to this version of Skep",
             names::hostname(manager)
+        ))),
+    }
+}
+
+/// Guests find their owner by the name of its service, so that has one task.
+fn check_has_no_guest(tables: &Tables, name: &str) -> Result<(), ControlError> {
+    match tables.all::<Service>().find(|other| owner_of(other).is_some_and(|owner| owner == name)) {
+        None => Ok(()),
+        Some(guest) => Err(ControlError::Precondition(format!(
+            "{} uses the network of {name}, which can therefore have only one replica",
+            names::service(guest)
         ))),
     }
 }

@@ -60,8 +60,14 @@ async fn a_port_that_cannot_be_opened_fails_the_deployment_until_it_is_free() {
     home.0.refuses(&home.line("skep up --quiet"), 3, "Address already in use");
     home.0.refuses("skep doctor", 4, "port 127.0.0.1:8080:80 is not open");
     home.until("skep ps", "port not open");
+    home.until("skep service explain home_web", "Address already in use");
 
     home.sh("kill $(cat ../taker); skep up --quiet");
+    home.sh(WHO);
+
+    home.sh("sed -i 's/^  web:/  renamed:/' compose.yaml");
+    home.0.refuses(&home.line("skep up --quiet"), 1, "home_web has the port 127.0.0.1:8080");
+    home.sh("skep up --quiet --remove-orphans");
     home.sh(WHO);
 }
 

@@ -29,7 +29,7 @@ fn label_keys(source: &str) -> BTreeSet<&str> {
     let mut keys = BTreeSet::new();
     for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
         let pieces = Vec::from_iter(line.split('"'));
-        for pair in pieces.chunks_exact(2) {
+        for pair in pieces.as_chunks::<2>().0 {
             let (before, literal) = (pair[0], pair[1]);
             let is_key_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
             if !literal.starts_with(char::is_lowercase) || !literal.bytes().all(is_key_byte) {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use skep_input::duration::duration_text;
 use skep_objects::{
     cron::is_scheduled,
+    holder::missing_owner,
     names,
     node::is_down,
     plugins::driver_secrets,
@@ -61,6 +62,16 @@ fn of_state(tables: &Tables, task: &Task, now: SystemTime) -> Reason {
     let state = TaskState::try_from(task::state(task)).unwrap_or_default();
     if let Some(reason) = lost_node(tables, task, state) {
         return reason;
+    }
+
+    if matches!(state, TaskState::Starting | TaskState::Running | TaskState::Failed)
+        && let Some(service) = tables.get_text::<Service>(&task.service_id)
+        && let Some(owner) = missing_owner(tables, service)
+    {
+        return Reason::with(
+            format!("it needs the network of {owner}, which has no healthy task"),
+            format!("see `skep service explain {owner}`"),
+        );
     }
 
     let err = task.status.as_ref().map_or("", |status| status.err.as_str());

@@ -77,6 +77,26 @@ async fn a_task_waits_for_its_device() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_guest_of_a_stopped_owner_is_shown_as_waiting_and_starts_with_it() {
+    let Some(home) = Home::start().await else { return };
+    home.save("\n  vpn: *all\n  guest: {<<: *all, network_mode: 'service:vpn', restart: 'no'}");
+    home.sh("skep up --quiet");
+    home.0.refuses("skep service scale --detach home_vpn=2", 1, "only one replica");
+
+    home.sh("skep stop --quiet vpn");
+    home.until("skep ps", "waits for home_vpn");
+    home.0.refuses("skep doctor", 4, "home_guest uses the network of home_vpn");
+
+    // The guest gives up after a minute.
+    home.sh(&format!("docker kill {}", home.holder("guest")));
+    let explained = home.until("skep service explain home_guest", "failed");
+    assert!(explained.contains("needs the network of home_vpn"), "{explained}");
+    assert!(!explained.contains("health check"), "{explained}");
+
+    home.sh("skep start --quiet vpn; skep exec guest true");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_container_of_a_killed_holder_is_stopped_also_without_a_next_task() {
     let Some(home) = Home::start().await else { return };
     home.save("\n  once: {<<: *all, privileged: true, restart: 'no'}");

@@ -1,5 +1,5 @@
-//! Takes the interfaces of the task's network down. If a VPN ends before its guests, that keeps
-//! them from reaching anything without the tunnel.
+//! Takes the task's network down. If a VPN ends before its guests, that keeps them from reaching
+//! anything without the tunnel.
 
 use std::{fs, io};
 
@@ -14,20 +14,31 @@ const NLM_F_REQUEST: u16 = 1;
 const IFF_UP: u32 = 1;
 const MESSAGE_BYTES: u32 = 32;
 
-/// Does nothing unless the `holder` has addresses of its own, and so is not on the host's network.
-pub fn disconnect(holder: &Value) -> io::Result<()> {
-    if !has_own_network(holder) {
-        return Ok(());
+/// The indexes of the interfaces that the engine has created. A tunnel is not among them, because
+/// its traffic would take the default route from the moment that it is down.
+pub struct Interfaces(Vec<u32>);
+
+impl Interfaces {
+    /// Must be called before the real container starts. Finds none unless the `holder` has
+    /// addresses of its own, and so is not on the host's network.
+    pub fn of(holder: &Value) -> io::Result<Interfaces> {
+        if !has_own_network(holder) {
+            return Ok(Interfaces(Vec::new()));
+        }
+        let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+        let table = fs::read_to_string("/proc/self/net/dev")?;
+        let names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
+        let indexes = names.filter(|name| *name != "lo").map(|name| name_to_index(&netlink, name));
+        Ok(Interfaces(indexes.collect::<Result<_, _>>()?))
     }
-    let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
-    let table = fs::read_to_string("/proc/self/net/dev")?;
-    let names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
-    // An interface may have been removed meanwhile.
-    let indexes = names.filter(|name| *name != "lo").flat_map(|name| name_to_index(&netlink, name));
-    for index in indexes {
-        send(&netlink, &link_down(index), SendFlags::empty())?;
+
+    pub fn take_down(&self) -> io::Result<()> {
+        let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+        for index in &self.0 {
+            send(&netlink, &link_down(*index), SendFlags::empty())?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 fn has_own_network(holder: &Value) -> bool {

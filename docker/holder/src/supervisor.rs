@@ -17,7 +17,9 @@ use crate::{
     engine::{Engine, encoded},
     folder::Folder,
     guests::{Guests, Lease},
-    items, log, network, orphans, remove_orphans, streams, text,
+    items, log,
+    network::Interfaces,
+    orphans, remove_orphans, streams, text,
 };
 
 /// The task of a guest stays for this long without its owner. After that it fails, and so is no
@@ -57,6 +59,7 @@ struct Holder {
     own: Value,
     plan: Value,
     folder: Folder,
+    interfaces: Interfaces,
     sender: Sender<Event>,
     events: Receiver<Event>,
 }
@@ -73,7 +76,8 @@ pub fn hold(task_id: &str) -> io::Result<u8> {
     let own = own_container(task_id)?;
     let plan = serde_json::from_str(text(&own["Config"]["Labels"][PLAN_LABEL]))?;
     remove_orphans(engine().0, Path::new(RUN_MOUNT))?;
-    Holder { own, plan, folder: Folder::create(task_id)?, sender, events }.run()
+    let (folder, interfaces) = (Folder::create(task_id)?, Interfaces::of(&own)?);
+    Holder { own, plan, folder, interfaces, sender, events }.run()
 }
 
 /// Must be called before any other thread starts, because threads inherit the blocked signals.
@@ -160,7 +164,7 @@ impl Holder {
                 Event::Stop => {
                     // Before version 25, this is the first sign that the engine shuts down.
                     if guests.has_any() && !engine().answers() {
-                        network::disconnect(&self.own)?;
+                        self.interfaces.take_down()?;
                     }
                     Reason::Asked
                 }
@@ -171,7 +175,7 @@ impl Holder {
                 Event::Of(earlier, _) if earlier != id => continue,
                 Event::Of(_, Change::Exited(code)) => {
                     if guests.has_any() {
-                        network::disconnect(&self.own)?;
+                        self.interfaces.take_down()?;
                     }
                     let code = code?;
                     let _ = output.join();
@@ -180,7 +184,7 @@ impl Holder {
                 Event::Of(_, Change::EngineEnds) if !guests.has_any() => continue,
                 // The engine is about to stop the VPN and its guests at once.
                 Event::Of(_, Change::EngineEnds) => {
-                    network::disconnect(&self.own)?;
+                    self.interfaces.take_down()?;
                     Reason::EngineEnds
                 }
                 Event::Of(_, Change::Healthy) if is_healthy || reason.is_some() => continue,

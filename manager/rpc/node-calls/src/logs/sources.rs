@@ -15,6 +15,8 @@ pub const LISTEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// without any logs; the loss of a node is noticed later.
 pub const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The warning is sent in a header, and a client closes the connection if that is too large.
+const REASONS_MAX: usize = 20;
 /// The start of SwarmKit's warning.
 const INCOMPLETE: &str =
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons: ";
@@ -184,7 +186,11 @@ impl Sources {
         let nodes = self.reasons.values().cloned();
         let tasks =
             self.unscheduled.iter().map(|task| format!("task {task} has not been scheduled"));
-        let reasons: Vec<String> = nodes.chain(tasks).collect();
+        let mut all = nodes.chain(tasks);
+        let mut reasons: Vec<String> = all.by_ref().take(REASONS_MAX).collect();
+        if let more @ 1.. = all.count() {
+            reasons.push(format!("and {more} more"));
+        }
         (!reasons.is_empty()).then(|| format!("{INCOMPLETE}{}", reasons.join(", ")))
     }
 
@@ -268,6 +274,16 @@ mod tests {
             "warning: incomplete log stream. some logs could not be retrieved for the following reasons: node b \
              disconnected unexpectedly, node c is not available, task t1 has not been scheduled"
         );
+    }
+
+    #[test]
+    fn the_warning_stays_short_with_many_reasons() {
+        let mut sources = Sources::new(false);
+        (0..1000).for_each(|number| sources.unscheduled(format!("t{number}").parse().unwrap()));
+
+        let text = reasons(&sources);
+
+        assert!(text.len() < 2000 && text.ends_with(", and 980 more"), "{text}");
     }
 
     #[test]

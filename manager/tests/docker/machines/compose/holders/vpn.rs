@@ -84,7 +84,7 @@ pub fn services(release: u32) -> String {
       - -c
       - |
         trap 'sleep 1; exit 0' TERM; {sign}
-        while :; do ping -q -i .02 {SITE} 2> /dev/null; sleep .02; done & wait
+        while :; do ping -q -i .005 {SITE} 2> /dev/null; sleep .02; done & wait
       - runs
 volumes:
   vpn: {{}}

@@ -100,7 +100,7 @@ async fn a_guest_of_a_stopped_owner_is_shown_as_waiting_and_starts_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_container_of_a_killed_holder_is_stopped_also_without_a_next_task() {
     let Some(home) = Home::start().await else { return };
-    home.save("\n  once: {<<: *all, privileged: true, restart: 'no'}");
+    home.save("\n  once: {<<: *all, devices: [/dev/zero], restart: 'no'}");
     home.sh("skep up --quiet");
 
     home.sh(&format!("docker kill {}", home.holder("once")));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Simulation, Violation, invariants::healing::Serving, timeline};
+use crate::{Simulation, Violation, invariants::healing::Serving, timeline, world::World};
 
 /// Longer than a worker may be silent before it is marked as down.
 pub const LONG_OUTAGE: Duration = Duration::from_secs(25);
@@ -14,9 +14,21 @@ impl Simulation {
     pub fn cut_power(&mut self, time: Duration) -> Result<(), Violation> {
         timeline::record("fault", format_args!("all workers lose power for {time:?}"));
         let hosts = Vec::from_iter(self.world.workers().map(|(machine, _)| machine.host.id));
+        let sessions = |world: &World| {
+            let workers = world.workers();
+            Vec::from_iter(workers.flat_map(|(_, it)| it.watch().borrow().session_id.clone()))
+        };
+        let earlier = sessions(&self.world);
         hosts.iter().for_each(|host| self.world.power_off(*host));
         self.run_for(time)?;
         hosts.iter().for_each(|host| self.world.start(*host));
+
+        // A worker shows its earlier session until a manager has answered. That can take seconds,
+        // because the manager first makes sure that the worker is no clone.
+        self.run_until("convergence", HEALING_TIMEOUT, |Simulation { world, .. }| {
+            let are_new = sessions(world).iter().all(|session| !earlier.contains(session));
+            are_new.then_some(()).ok_or_else(|| violation!("a worker has no new session"))
+        })?;
         self.wait_for_sessions()
     }
 

@@ -196,7 +196,14 @@ impl Trial<'_> {
         }
         assert!(!project.has_own_files);
         let copied: &[&str] = if project.is_in_place { &[] } else { &["/data", "/conf/site.conf"] };
-        assert_eq!(without(self.see(&names), copied), without(under_compose.clone(), copied));
+        let mut expected = without(under_compose.clone(), copied);
+        for port in expected.values_mut().flat_map(take_local_ports) {
+            assert!(
+                self.sh(&format!("ss -Hltnp src 127.0.0.1:{port}")).contains("skepd"),
+                "{port}"
+            );
+        }
+        assert_eq!(without(self.see(&names), copied), expected);
 
         if project.is_deployed_again {
             let starts = self.starts();
@@ -241,6 +248,18 @@ fn settings(container: &Value) -> Value {
         Vec::from_iter(container["NetworkSettings"]["Networks"].as_object().unwrap().keys());
     let ports = &container["NetworkSettings"]["Ports"];
     json!([container["Image"], config["User"], config["Cmd"], variables, networks, ports])
+}
+
+/// Removes the ports on 127.0.0.1, which the engine does not show if `skepd` opens them.
+fn take_local_ports(seen: &mut Seen) -> Vec<String> {
+    let mut taken = Vec::new();
+    let ports = seen.settings.as_array_mut().and_then(|all| all.last_mut()?.as_object_mut());
+    ports.unwrap().retain(|_, bindings| {
+        let is_local = bindings[0]["HostIp"] == "127.0.0.1";
+        taken.extend(bindings[0]["HostPort"].as_str().filter(|_| is_local).map(str::to_owned));
+        !is_local
+    });
+    taken
 }
 
 fn mounts(container: &Value) -> BTreeMap<String, Value> {

@@ -62,8 +62,9 @@ impl Schedule {
         }
         // Quotes stay in the value of a label that a Compose file has in a list.
         let text = text.trim_matches(['"', '\'']);
-        // A space beside a comma would begin another field.
-        let text = text.split(',').map(str::trim).collect::<Vec<_>>().join(",");
+        // A space beside a comma would begin another field. An empty entry means nothing.
+        let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let text = Vec::from_iter(entries).join(",");
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let named = words
             .first()

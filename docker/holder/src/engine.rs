@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::text;
 
-/// Some engines close a connection that has been idle for five minutes.
+/// A connection that is closed for being idle would look like the end of the engine.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// With HTTP/1.1, the connection stays open.
@@ -67,8 +67,8 @@ impl Engine<'_> {
         answer.is_ok()
     }
 
-    /// Calls `then` on another thread when the engine has ended, or begins to shut down. Since
-    /// version 25, it closes idle connections before it signals any container.
+    /// Calls `then` on another thread when the engine has ended, or begins to shut down. A
+    /// current engine closes idle connections before it signals any container.
     pub fn on_end(self, then: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut stream = self.ping(KEEPALIVE_INTERVAL)?;
         thread::spawn(move || {

@@ -162,7 +162,7 @@ impl Holder {
         loop {
             let to_stop = match self.events.recv().map_err(io::Error::other)? {
                 Event::Stop => {
-                    // Before version 25, this is the first sign that the engine shuts down.
+                    // An old engine may give no earlier sign that it shuts down.
                     if guests.has_any() && !engine().answers() {
                         self.interfaces.take_down()?;
                     }

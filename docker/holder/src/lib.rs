@@ -35,6 +35,8 @@ pub const HELD_BY_LABEL: &str = "org.skep.held-by";
 pub const RUN_MOUNT: &str = "/.skep/run";
 /// The path at which a holder has the engine's socket.
 pub const SOCKET_MOUNT: &str = "/.skep/engine.sock";
+/// The code with which `docker run` says that the container could not be started.
+pub const EXIT_NOT_STARTED: u8 = 125;
 
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
 

@@ -4,9 +4,6 @@
 
 use std::process::ExitCode;
 
-/// The code with which `docker run` says that the container could not be started.
-const EXIT_NOT_STARTED: u8 = 125;
-
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     let result = match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
@@ -16,6 +13,6 @@ fn main() -> ExitCode {
     };
     ExitCode::from(result.unwrap_or_else(|error| {
         skep_holder::log(error);
-        EXIT_NOT_STARTED
+        skep_holder::EXIT_NOT_STARTED
     }))
 }

@@ -98,6 +98,7 @@ mod tests {
     /// The holder depends on no other crate, so it has its own copy of these names.
     #[test]
     fn the_holder_and_the_managers_use_the_same_names() {
+        assert_eq!(holder::EXIT_NOT_STARTED, skep_holder::EXIT_NOT_STARTED);
         let socket = format!("{}/{}", holder::MOUNT_FOLDER, FILES[1]);
         assert_eq!(
             [holder::LABEL, holder::HELD_BY_LABEL, holder::RUN_MOUNT, &socket],

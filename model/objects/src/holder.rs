@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 use skep_proto::{
     pairing::{self, HOLDER_LABEL},
-    swarmkit::{ContainerSpec, Node, Service, TaskSpec},
+    swarmkit::{ContainerSpec, Node, Service, Task, TaskSpec, task_status::RuntimeStatus},
 };
 use skep_store::{By, Tables};
 
@@ -14,6 +14,7 @@ use crate::{
     containers::{is_running, tasks_of},
     labels::InvalidLabel,
     node::has_no_engine,
+    task::{created_at, is_alive},
 };
 
 /// The label of a container spec that has the fields.
@@ -27,6 +28,9 @@ pub const FILES: [&str; 2] = ["holder", "engine.sock"];
 pub const MOUNT_FOLDER: &str = "/.skep";
 /// The path of the machine's `/run` in a holder.
 pub const RUN_MOUNT: &str = "/.skep/run";
+
+/// The exit code of a holder that could not start the real container.
+pub const EXIT_NOT_STARTED: u8 = 125;
 
 /// The fields of the engine's `HostConfig` that the label may set.
 const HOST_CONFIG_FIELDS: [&str; 10] = [
@@ -106,13 +110,25 @@ pub fn owner_of(service: &Service) -> Option<String> {
     Fields::of(service.spec.as_ref()?.task.as_deref())?.network_of
 }
 
-/// Returns the name of a guest's owner, if no task of that runs. The guest's holder then waits
-/// without a container, although its task counts as running.
+/// Returns the name of a guest's owner, if the guest needs it and no task of it runs. The guest's
+/// holder then waits without a container, although its task counts as running.
 pub fn missing_owner(tables: &Tables, service: &Service) -> Option<String> {
     owner_of(service).filter(|name| {
         let owner = tables.find_one::<Service>(By::Name(name.clone()));
         !owner.is_some_and(|owner| tasks_of(tables, owner).any(is_running))
+            && needs_owner(tasks_of(tables, service))
     })
+}
+
+/// Whether the newest of a guest's tasks is alive, or has ended without starting its container.
+/// Otherwise the guest was stopped or has ended by itself, and an owner would not change that.
+pub fn needs_owner<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> bool {
+    let Some(task) = tasks.into_iter().max_by_key(|task| created_at(task)) else { return false };
+    let exit_code = match task.status.as_ref().and_then(|status| status.runtime_status.as_ref()) {
+        Some(RuntimeStatus::Container(container)) => container.exit_code,
+        None => 0,
+    };
+    is_alive(task) || exit_code == i32::from(EXIT_NOT_STARTED)
 }
 
 /// Whether the node has the holder's program. Also true for simulated workers, which run nothing.

@@ -19,14 +19,14 @@ use skep_deployer::{content::name, history::History};
 use skep_objects::{
     autoscale::replicas,
     cron::{is_scheduled, is_suspended},
-    holder::owner_of,
+    holder::{needs_owner, owner_of},
     service::is_job,
     task::is_alive,
     update_phase::UpdatePhase,
 };
 use skep_proto::{
     skep::{StackService, StopServiceRequest},
-    swarmkit::{Service, ServiceSpec, list_tasks_request::Filters, service_spec::Mode},
+    swarmkit::{Service, ServiceSpec, Task, list_tasks_request::Filters, service_spec::Mode},
 };
 use tonic::Code;
 
@@ -109,9 +109,11 @@ impl Options {
             if verb == Verb::Stop {
                 warn_of_schedules(&jobs);
             }
-        } else if verb != Verb::Stop {
+        } else if verb == Verb::Restart {
             let all = list::services(&session.connection, &stack).await?;
-            add_dependents(&mut services, all, &deployed, verb);
+            add_dependents(&mut services, all, &deployed);
+        } else if verb == Verb::Start {
+            services.extend(waiting_guests(&session.connection, &stack, &services).await?);
         }
         refuse_obstacles(&stack, &services, verb)?;
 
@@ -135,8 +137,8 @@ impl Options {
                     continue;
                 }
                 let edit = async |current: &Service, spec: &mut ServiceSpec| {
-                    let has_ended =
-                        verb == Verb::Start && !has_tasks(&session.connection, current).await?;
+                    let has_ended = verb == Verb::Start
+                        && !tasks(&session.connection, current).await?.iter().any(is_alive);
                     // Only an update starts tasks that their restart policy has given up.
                     let verb = if has_ended { Verb::Restart } else { verb };
                     verb.apply(spec, former_replicas(current, &deployed));
@@ -211,30 +213,43 @@ impl Options {
     }
 }
 
-/// Adds the services that are not stopped, and follow one of the `chosen`. In a restart, those
-/// depend on it with `restart: true`. In a start, they use its network, and may have given up.
-fn add_dependents(
-    chosen: &mut Vec<Service>,
-    mut others: Vec<Service>,
-    deployed: &[StackService],
-    verb: Verb,
-) {
+/// Returns the other services that use the network of one of the `chosen`, and lack only that.
+async fn waiting_guests(
+    connection: &Connection,
+    stack: &str,
+    chosen: &[Service],
+) -> Result<Vec<Service>, Failure> {
+    let is_chosen = |name: &str| chosen.iter().any(|service| service.name() == name);
+    let mut guests = Vec::new();
+    for other in list::services(connection, stack).await? {
+        if owner_of(&other).is_some_and(|owner| is_chosen(&owner))
+            && !is_chosen(other.name())
+            && is_meant_to_run(&other)
+            && needs_owner(&tasks(connection, &other).await?)
+        {
+            guests.push(other);
+        }
+    }
+    Ok(guests)
+}
+
+fn is_meant_to_run(service: &Service) -> bool {
+    !is_job(service) && service.spec.as_ref().and_then(replicas) != Some(0)
+}
+
+/// Adds the running services that depend on one of the `chosen` with `restart: true`.
+fn add_dependents(chosen: &mut Vec<Service>, mut others: Vec<Service>, deployed: &[StackService]) {
     others.retain(|other| {
-        !is_job(other)
-            && other.spec.as_ref().and_then(replicas) != Some(0)
-            && chosen.iter().all(|service| service.id != other.id)
+        is_meant_to_run(other) && chosen.iter().all(|service| service.id != other.id)
     });
     let mut next = 0;
-    while let Some(followed) = chosen.get(next).map(|service| service.name().to_owned()) {
+    while let Some(restarted) = chosen.get(next).map(|service| service.name().to_owned()) {
         chosen.extend(others.extract_if(.., |other| {
-            if verb == Verb::Start {
-                return owner_of(other).is_some_and(|owner| owner == followed);
-            }
             let release =
                 deployed.iter().filter(|release| name(release.spec.as_ref()) == other.name());
             release
                 .flat_map(|release| &release.after)
-                .any(|after| after.restart && after.service == followed)
+                .any(|after| after.restart && after.service == restarted)
         }));
         next += 1;
     }
@@ -310,10 +325,9 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
     }
 }
 
-/// Whether a task of the service runs, or is about to.
-async fn has_tasks(connection: &Connection, service: &Service) -> Result<bool, Failure> {
+async fn tasks(connection: &Connection, service: &Service) -> Result<Vec<Task>, Failure> {
     let filters = Filters { service_ids: vec![service.id.clone()], ..Filters::default() };
-    Ok(task::list(connection, filters).await?.iter().any(is_alive))
+    task::list(connection, filters).await
 }
 
 /// Fetches the services of the last deployment. Returns none if another tool deployed the stack.

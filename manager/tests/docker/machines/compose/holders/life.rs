@@ -80,8 +80,11 @@ async fn a_task_waits_for_its_device() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guest_of_a_stopped_owner_is_shown_as_waiting_and_starts_with_it() {
     let Some(home) = Home::start().await else { return };
-    home.save("\n  vpn: *all\n  guest: {<<: *all, network_mode: 'service:vpn', restart: 'no'}");
+    let guest = "{<<: *all, network_mode: 'service:vpn', restart: 'no'}";
+    home.save(&format!("\n  vpn: *all\n  guest: {guest}\n  ended: {guest}"));
     home.sh("skep up --quiet");
+    home.sh(&format!("docker kill {}", home.real("ended")));
+    home.until("skep service ps --no-trunc home_ended", "exit (137)");
     home.0.refuses("skep service scale --detach home_vpn=2", 1, "only one replica");
 
     home.sh("skep stop --quiet vpn");
@@ -89,12 +92,15 @@ async fn a_guest_of_a_stopped_owner_is_shown_as_waiting_and_starts_with_it() {
     home.0.refuses("skep doctor", 4, "home_guest uses the network of home_vpn");
 
     // The guest gives up after a minute.
-    home.sh(&format!("docker kill {}", home.holder("guest")));
-    let explained = home.until("skep service explain home_guest", "failed");
+    home.until("skep service ps --no-trunc home_guest", "exit (125)");
+    assert!(!home.sh("skep service explain home_ended").contains("needs the network"));
+    let explained = home.sh("skep service explain home_guest");
     assert!(explained.contains("needs the network of home_vpn"), "{explained}");
     assert!(!explained.contains("health check"), "{explained}");
 
-    home.sh("skep start --quiet vpn; skep exec guest true");
+    assert_eq!(home.sh("skep start --quiet vpn"), "vpn\nguest");
+    home.sh("skep exec guest true");
+    assert_eq!(home.holder("ended"), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,7 +27,8 @@ pub struct Guests(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     connections: Vec<Arc<UnixStream>>,
-    is_stopping: bool,
+    /// The number of reasons for which no guest may run.
+    dismissals: u32,
 }
 
 impl Guests {
@@ -40,8 +41,13 @@ impl Guests {
         !self.state().connections.is_empty()
     }
 
-    /// Begins to admit guests to the network of this container.
-    pub fn admit(&self, service: &str, container_id: &str) -> io::Result<()> {
+    /// Begins to admit guests to the network of this container. Calls `prepare` before the first.
+    pub fn admit(
+        &self,
+        service: &str,
+        container_id: &str,
+        prepare: impl FnOnce() + Send + 'static,
+    ) -> io::Result<()> {
         let path = sockets().join(service);
         create_private(&sockets())?;
         // The socket of an earlier task may be left. Otherwise the bind reports the cause.
@@ -50,10 +56,13 @@ impl Guests {
 
         let (guests, line) = (self.clone(), format!("{container_id}\n"));
         thread::spawn(move || {
-            for mut guest in listener.incoming().flatten() {
+            let mut incoming = listener.incoming().flatten().peekable();
+            incoming.peek();
+            prepare();
+            for mut guest in incoming {
                 let mut state = guests.state();
-                if state.is_stopping {
-                    return;
+                if state.dismissals > 0 {
+                    continue;
                 }
                 // An empty write fails if the guest has left.
                 state.connections.retain(|earlier| (&**earlier).write(&[]).is_ok());
@@ -67,7 +76,7 @@ impl Guests {
 
     /// Makes all guests stop, and waits until their holders have closed their connections.
     pub fn dismiss(&self) {
-        self.state().is_stopping = true;
+        self.state().dismissals += 1;
         let connections = self.state().connections.clone();
         // An error means that the guest is gone.
         for guest in &connections {
@@ -76,6 +85,11 @@ impl Guests {
         for guest in &connections {
             let _ = io::copy(&mut &**guest, &mut io::sink());
         }
+    }
+
+    /// Undoes one call of [`Guests::dismiss`].
+    pub fn resume(&self) {
+        self.state().dismissals -= 1;
     }
 }
 

@@ -11,8 +11,11 @@ mod config;
 mod engine;
 mod folder;
 mod guests;
+mod kill_switch;
+mod netlink;
 mod network;
 mod orphans;
+mod routes;
 mod streams;
 mod supervisor;
 

@@ -1,43 +1,48 @@
-//! Takes the task's network down. If a VPN ends before its guests, that keeps them from reaching
-//! anything without the tunnel.
+//! The interfaces that the engine has given the task's network.
 
 use std::{fs, io};
 
-use rustix::net::{AddressFamily, SendFlags, SocketType, netdevice::name_to_index, send, socket};
+use rustix::net::{AddressFamily, SocketType, netdevice::name_to_index, socket};
 use serde_json::Value;
 
-use crate::text;
+use crate::{netlink, text};
 
-/// From the kernel's headers for netlink.
+/// From the kernel's headers for links.
 const RTM_SETLINK: u16 = 19;
-const NLM_F_REQUEST: u16 = 1;
 const IFF_UP: u32 = 1;
-const MESSAGE_BYTES: u32 = 32;
+const LOOPBACK: u32 = 1;
 
-/// The indexes of the interfaces that the engine has created. A tunnel is not among them, because
-/// its traffic would take the default route from the moment that it is down.
+/// The indexes of the interfaces, without the loopback.
+#[derive(Clone)]
 pub struct Interfaces(Vec<u32>);
 
 impl Interfaces {
-    /// Must be called before the real container starts. Finds none unless the `holder` has
+    /// Must be called before the real container starts. Returns `None` unless the `holder` has
     /// addresses of its own, and so is not on the host's network.
-    pub fn of(holder: &Value) -> io::Result<Interfaces> {
+    pub fn of(holder: &Value) -> io::Result<Option<Interfaces>> {
         if !has_own_network(holder) {
-            return Ok(Interfaces(Vec::new()));
+            return Ok(None);
         }
         let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
         let table = fs::read_to_string("/proc/self/net/dev")?;
         let names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
         let indexes = names.filter(|name| *name != "lo").map(|name| name_to_index(&netlink, name));
-        Ok(Interfaces(indexes.collect::<Result<_, _>>()?))
+        Ok(Some(Interfaces(indexes.collect::<Result<_, _>>()?)))
     }
 
-    pub fn take_down(&self) -> io::Result<()> {
-        let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+    /// Whether the real container has added this interface, as a VPN adds its tunnel.
+    pub fn is_added(&self, index: u32) -> bool {
+        index != LOOPBACK && !self.0.contains(&index)
+    }
+
+    /// Cuts the network off. A tunnel stays up, because its traffic would take other routes.
+    pub fn take_down(&self) {
         for index in &self.0 {
-            send(&netlink, &link_down(*index), SendFlags::empty())?;
+            let (family_and_type, flags) = ([0; 4], [0; 4]);
+            let link = [family_and_type, index.to_ne_bytes(), flags, IFF_UP.to_ne_bytes()];
+            // The engine may have removed the interface.
+            let _ = netlink::request(RTM_SETLINK, 0, link.as_flattened());
         }
-        Ok(())
     }
 }
 
@@ -45,22 +50,6 @@ fn has_own_network(holder: &Value) -> bool {
     let mut networks = holder["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
     holder["HostConfig"]["NetworkMode"] != "host"
         && networks.any(|(_, network)| !text(&network["IPAddress"]).is_empty())
-}
-
-/// Builds a `nlmsghdr` and an `ifinfomsg` that clear the flag `IFF_UP`.
-fn link_down(index: u32) -> Vec<u8> {
-    let (sequence_and_port, family_and_type, flags) = ([0; 8], [0; 4], [0; 4]);
-    let parts: [&[u8]; 8] = [
-        &MESSAGE_BYTES.to_ne_bytes(),
-        &RTM_SETLINK.to_ne_bytes(),
-        &NLM_F_REQUEST.to_ne_bytes(),
-        &sequence_and_port,
-        &family_and_type,
-        &index.to_ne_bytes(),
-        &flags,
-        &IFF_UP.to_ne_bytes(),
-    ];
-    parts.concat()
 }
 
 #[cfg(test)]

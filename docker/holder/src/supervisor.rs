@@ -17,7 +17,7 @@ use crate::{
     engine::{Engine, encoded},
     folder::Folder,
     guests::{Guests, Lease},
-    items, log,
+    items, kill_switch, log,
     network::Interfaces,
     orphans, remove_orphans, streams, text,
 };
@@ -41,7 +41,6 @@ enum Change {
     Unhealthy,
     OutOfMemory,
     OwnerEnded,
-    EngineEnds,
     Exited(io::Result<u8>),
 }
 
@@ -49,7 +48,6 @@ enum Change {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     OwnerEnded,
-    EngineEnds,
     Unhealthy,
     Asked,
 }
@@ -59,7 +57,8 @@ struct Holder {
     own: Value,
     plan: Value,
     folder: Folder,
-    interfaces: Interfaces,
+    /// `None` on the network of the host.
+    interfaces: Option<Interfaces>,
     sender: Sender<Event>,
     events: Receiver<Event>,
 }
@@ -161,38 +160,32 @@ impl Holder {
         let (guests, mut reason, mut is_healthy) = (Guests::default(), None, false);
         loop {
             let to_stop = match self.events.recv().map_err(io::Error::other)? {
-                Event::Stop => {
-                    // An old engine may give no earlier sign that it shuts down.
-                    if guests.has_any() && !engine().answers() {
-                        self.interfaces.take_down()?;
-                    }
-                    Reason::Asked
-                }
+                Event::Stop => Reason::Asked,
                 Event::Resize => {
                     streams::resize(engine(), id);
                     continue;
                 }
                 Event::Of(earlier, _) if earlier != id => continue,
                 Event::Of(_, Change::Exited(code)) => {
+                    // Guests that still run must reach nothing without their owner.
                     if guests.has_any() {
-                        self.interfaces.take_down()?;
+                        self.interfaces.iter().for_each(Interfaces::take_down);
                     }
                     let code = code?;
                     let _ = output.join();
                     return Ok((code, reason));
-                }
-                Event::Of(_, Change::EngineEnds) if !guests.has_any() => continue,
-                // The engine is about to stop the VPN and its guests at once.
-                Event::Of(_, Change::EngineEnds) => {
-                    self.interfaces.take_down()?;
-                    Reason::EngineEnds
                 }
                 Event::Of(_, Change::Healthy) if is_healthy || reason.is_some() => continue,
                 Event::Of(_, Change::Healthy) => {
                     is_healthy = true;
                     self.folder.report_healthy()?;
                     if self.plan["IsJob"] != true {
-                        guests.admit(text(&self.plan["Service"]), id)?;
+                        let switch = self.interfaces.clone().map(|it| (it, guests.clone()));
+                        guests.admit(text(&self.plan["Service"]), id, move || {
+                            if let Some((interfaces, guests)) = switch {
+                                kill_switch::start(interfaces, guests);
+                            }
+                        })?;
                     }
                     continue;
                 }
@@ -243,10 +236,9 @@ impl Holder {
             }
         });
 
-        let report = self.reporter(id);
-        match lease {
-            None => engine().on_end(move || report(Change::EngineEnds))?,
-            Some(lease) => lease.on_end(move || report(Change::OwnerEnded))?,
+        if let Some(lease) = lease {
+            let report = self.reporter(id);
+            lease.on_end(move || report(Change::OwnerEnded))?;
         }
         let check = engine().inspect(id)?["Config"]["Healthcheck"]["Test"].take();
         engine().act(&format!("POST /containers/{id}/start"))?;

@@ -70,7 +70,7 @@ pub fn services(release: u32) -> String {
       - sh
       - -c
       - |
-        trap 'sleep .2; ip link del wg0; sleep 1; exit 0' TERM; {sign}
+        trap 'ip link del wg0; sleep 1; exit 0' TERM; {sign}
         sleep 1; real-ip link add wg0 type vxlan id 9 remote {VPN_SERVER} dstport 1194
         real-ip link set wg0 arp off up; ip route add {SITE} dev wg0; wait
       - runs
@@ -111,6 +111,49 @@ pub fn wait_for_traffic(home: &Home) {
         count if count > enough => Ok(()),
         _ => Err(home.0.try_sh("skep stack ps --no-trunc home; skep logs -p home --tail 5").1),
     });
+}
+
+/// The commands with which OpenVPN and `wg-quick` route all traffic into a tunnel, and take it out.
+const ROUTINGS: [[&str; 2]; 2] = [
+    [
+        "real-ip route add 0.0.0.0/1 dev wg0; real-ip route add 128.0.0.0/1 dev wg0",
+        "real-ip link set wg0 down; real-ip link set wg0 up",
+    ],
+    [
+        "real-ip route add default dev wg0 table 9; real-ip rule add not fwmark 9 table 9
+         real-ip rule add table main suppress_prefixlength 0",
+        "real-ip rule del table 9; real-ip rule del table main suppress_prefixlength 0",
+    ],
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guests_send_nothing_while_the_tunnel_is_gone_and_return_with_it() {
+    let Some(home) = Home::start().await else { return };
+    prepare(&home);
+    // The owner stays healthy without its routes.
+    home.save(&services(1).replace("grep -q wg0'", "grep -q wg0 && touch /up; test -e /up'"));
+    home.sh("skep up --quiet");
+    let in_vpn = |line: &str| home.sh(&format!("skep exec vpn sh -ec '{line}'"));
+    let gateway = in_vpn("real-ip route show default").split(' ').nth(2).unwrap().to_owned();
+    let takes_default_route =
+        |words: &str| in_vpn(&format!("real-ip route get {words} 2>&1; true")).contains(&gateway);
+    assert!(takes_default_route("192.0.2.1"), "the tunnel is only for the site so far");
+    in_vpn(&format!("real-ip route add {VPN_SERVER} via {gateway}"));
+
+    for [add, remove] in ROUTINGS {
+        in_vpn(add);
+        wait_for_traffic(&home);
+        home.until(&format!("skep exec vpn real-ip rule | grep -v {SITE}"), "unreachable");
+        let guest = home.real("guest");
+
+        in_vpn(remove);
+        assert!(takes_default_route("192.0.2.1 mark 9"), "WireGuard can connect again at once");
+        home.until(&format!("docker ps -aq | grep {guest} || echo gone"), "gone");
+        home.until("skep exec vpn real-ip rule | grep unreachable || echo open", "open");
+
+        assert!(takes_default_route("192.0.2.1"));
+        assert_eq!((leaks(&home), home.real("guest")), (0, String::new()), "{add}");
+    }
 }
 
 fn cause(home: &Home, fault: Fault) {

@@ -29,6 +29,8 @@ pub struct Swarm<'s> {
     pub desired_tasks: &'s (dyn Fn(&Service) -> u64 + Sync),
     /// Returns the state of a service's sites, as visitors see them.
     pub sites: &'s (dyn Fn(&Service) -> SiteState + Sync),
+    /// Describes a port on one address of a service that its node has not opened.
+    pub closed_port: &'s (dyn Fn(&Service) -> Option<String> + Sync),
 }
 
 /// The result of the nodes' requests to the sites of a service, through their proxies.

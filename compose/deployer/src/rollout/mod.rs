@@ -47,6 +47,9 @@ use crate::{
 /// That one is probably the fix.
 const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The time for a node to open a port on one address, also one that a removed service has had.
+const PORT_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// A deployment that is running.
 pub struct Rollout {
     /// The services to roll out, each after those that it depends on.
@@ -58,6 +61,8 @@ pub struct Rollout {
     steps: Steps,
     submitted_at: SystemTime,
     progress_at: Instant,
+    /// Since when a closed port is all that it waits for.
+    awaits_ports_since: Option<Instant>,
     /// The reason why a write was refused. If it is set, the rollout ends at its next step.
     refusal: Option<String>,
 }
@@ -127,6 +132,7 @@ impl Rollout {
             steps,
             submitted_at,
             progress_at: now,
+            awaits_ports_since: None,
             refusal: None,
         })
     }
@@ -199,18 +205,28 @@ impl Rollout {
         // The deployment ends when no service is pending and nothing is left to remove.
         let has_ended = self.items.iter().all(|item| item.state != State::Pending)
             && deployment.pending_removals.is_empty();
-        if outcome.is_none() && has_ended {
-            outcome = Some(
-                match report::failures(&self.items, |item| !(item.is_optional && item.is_job())) {
-                    Some(failures) => failed(failures),
-                    None => {
-                        deployment.warnings.extend(report::warnings(&self.items));
-                        Outcome { state: DeploymentState::Complete, error: String::new() }
-                    }
-                },
-            );
+        if outcome.is_some() || !has_ended {
+            return outcome;
         }
-        outcome
+        if let Some(failures) =
+            report::failures(&self.items, |item| !(item.is_optional && item.is_job()))
+        {
+            return Some(failed(failures));
+        }
+        // Ports come last, because another service of the deployment may have had them.
+        if let Some(closed) = self.closed_port(swarm) {
+            let waited = now - *self.awaits_ports_since.get_or_insert(now);
+            return (waited >= PORT_TIMEOUT).then(|| failed(closed));
+        }
+        deployment.warnings.extend(report::warnings(&self.items));
+        Some(Outcome { state: DeploymentState::Complete, error: String::new() })
+    }
+
+    fn closed_port(&self, swarm: Swarm<'_>) -> Option<String> {
+        self.items.iter().find_map(|item| {
+            let closed = (swarm.closed_port)(swarm.service(item.name())?)?;
+            Some(format!("service {}: {}", item.name(), item::shortened(&closed)))
+        })
     }
 
     /// Returns a failed outcome if the deployment must end before all services have had their turn.

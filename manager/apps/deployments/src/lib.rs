@@ -36,7 +36,9 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_control::control::service_status;
 use skep_deployer::Swarm;
+use skep_objects::local_ports;
 use skep_proto::{prost_types::Timestamp, swarmkit::Service};
+use skep_resource_usage::closed_ports;
 use skep_store::{Store, Tables};
 use skep_volumes::Volumes;
 
@@ -91,6 +93,15 @@ impl Deployer {
         let desired_tasks = |service: &Service| service_status(tables, &service.id).desired_tasks;
         let reports = self.volumes.as_ref().map(|volumes| &volumes.reports);
         let sites = sites::Sites::new(tables, reports, self.now().seconds);
-        decide(Swarm { tables, desired_tasks: &desired_tasks, sites: &|service| sites.of(service) })
+        let closed_port = |service: &Service| {
+            let reports = reports.filter(|_| !local_ports::of_service(service).is_empty())?;
+            Some(closed_ports(tables, &reports.samples(), service).into_iter().next()?.text)
+        };
+        decide(Swarm {
+            tables,
+            desired_tasks: &desired_tasks,
+            sites: &|service| sites.of(service),
+            closed_port: &closed_port,
+        })
     }
 }

@@ -8,11 +8,13 @@
 #![warn(missing_docs)]
 
 pub mod autoscale;
+mod closed_ports;
 mod history;
 mod reports;
 pub mod totals;
 
 pub use self::{
+    closed_ports::{ClosedPort, closed_ports},
     history::History,
     reports::{Reports, Samples, why_unlinked},
 };

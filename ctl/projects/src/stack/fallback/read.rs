@@ -92,7 +92,12 @@ impl Listed {
     pub fn with_swarm<R>(&self, tables: &Tables, decide: impl FnOnce(Swarm<'_>) -> R) -> R {
         let desired_tasks =
             |service: &Service| self.desired.get(&service.id).copied().unwrap_or_default();
-        decide(Swarm { tables, desired_tasks: &desired_tasks, sites: &|_| SiteState::Unchecked })
+        decide(Swarm {
+            tables,
+            desired_tasks: &desired_tasks,
+            sites: &|_| SiteState::Unchecked,
+            closed_port: &|_| None,
+        })
     }
 }
 

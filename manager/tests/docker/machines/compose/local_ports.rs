@@ -58,6 +58,7 @@ async fn a_port_that_cannot_be_opened_fails_the_deployment_until_it_is_free() {
     save(&home, 1, "'127.0.0.1:8080:80'");
 
     home.0.refuses(&home.line("skep up --quiet"), 3, "Address already in use");
+    assert_eq!(home.sh("skep stack history --format '{{.Status}}' home").to_lowercase(), "failed");
     home.0.refuses("skep doctor", 4, "port 127.0.0.1:8080:80 is not open");
     home.until("skep ps", "port not open");
     home.until("skep service explain home_web", "Address already in use");

@@ -20,3 +20,18 @@ pub fn delay(task: &Task) -> Option<&str> {
 pub fn is_leaving(task: &Task) -> bool {
     delay(task).is_some()
 }
+
+/// Label of a task whose container the node's daemon stops. Its engine would first wait for seconds
+/// while traffic moves to other replicas, and this task has none.
+pub const DIRECT_STOP_LABEL: &str = "skep.direct-stop";
+
+/// Whether the task is meant to stop, and has the label for a direct stop. It may have ended.
+pub fn has_direct_stop(task: &Task) -> bool {
+    task.desired_state > TaskState::Complete as i32
+        && task.annotations.as_ref().is_some_and(|all| all.labels.contains_key(DIRECT_STOP_LABEL))
+}
+
+/// Whether the task runs, and its daemon is to stop it now or after the drain delay.
+pub fn awaits_direct_stop(task: &Task) -> bool {
+    has_direct_stop(task) && task.status.as_ref().is_some_and(|it| it.state() == TaskState::Running)
+}

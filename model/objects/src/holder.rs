@@ -1,7 +1,7 @@
 //! The fields that a task cannot have, such as devices. The container of such a task runs a holder,
 //! which creates the real container. `docker/holder/DECISIONS.md` has the design.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use serde_json::{Map, Value, json};
 use skep_proto::{
@@ -29,6 +29,8 @@ pub const MOUNT_FOLDER: &str = "/.skep";
 /// The path of the machine's `/run` in a holder.
 pub const RUN_MOUNT: &str = "/.skep/run";
 
+/// What a holder gets beyond the grace period, because it stops the guests of its network first.
+pub const EXTRA_STOP_TIME: Duration = Duration::from_secs(60);
 /// The exit code of a holder that could not start the real container.
 pub const EXIT_NOT_STARTED: u8 = 125;
 

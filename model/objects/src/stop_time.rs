@@ -11,6 +11,8 @@ pub const LABEL: &str = "org.skep.stop";
 pub const ENGINE_DEFAULT: Duration = Duration::from_secs(10);
 /// A shutdown waits at most this long for a task.
 pub const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10 * 60);
+/// The time for the engine to kill a container after its grace period.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 const NOT_RESTARTED: &str = ",not-restarted";
 
 /// How a task must be stopped.

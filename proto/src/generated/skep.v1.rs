@@ -6479,6 +6479,9 @@ pub struct NodeCommand {
     /// All that the node is to open. It gets no answer: the results are in the next report.
     #[prost(message, optional, tag = "10")]
     pub local_ports: ::core::option::Option<LocalPorts>,
+    /// With the task in `call`: stops its container, and kills it after this many seconds.
+    #[prost(uint64, optional, tag = "11")]
+    pub stop_seconds: ::core::option::Option<u64>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -102,6 +102,20 @@ impl Answerer {
         if let Some(images) = &command.images {
             return self.serve_images(images, sender).await;
         }
+        if let Some(seconds) = command.stop_seconds {
+            // A holder is stopped like any container, and then stops the real one.
+            let id = &command.container_id;
+            self.own_container(&call, id).await?;
+            crate::machine::shutdown::stop_container(
+                &self.engine,
+                id,
+                Duration::from_secs(seconds),
+            )
+            .await
+            .map_err(failed)?;
+            sender.send(Kind::End(true)).await;
+            return Ok(());
+        }
         if let Some(volume) = &command.volume {
             let mut volume = volume.clone();
             // A dump runs a command in a container, so it needs the same checks as an exec.
@@ -210,12 +224,7 @@ impl Answerer {
     /// Inspects the container that the call reaches, given that of the task. Fails unless it
     /// belongs to the call's task, and owns the exec that the call names.
     async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
-        let container = self.inspect("containers", id).await?;
-        if call.task_id.is_empty()
-            || container["Config"]["Labels"][TASK_LABEL] != call.task_id.as_str()
-        {
-            return Err(Status::permission_denied("the container is not that of the task"));
-        }
+        let container = self.own_container(call, id).await?;
         let container = if is_holder(&container) {
             self.behind_holder(call, container).await?
         } else {
@@ -225,6 +234,17 @@ impl Answerer {
             && self.inspect("exec", &call.exec_id).await?["ContainerID"] != container["Id"]
         {
             return Err(Status::permission_denied("the exec is not one of the task"));
+        }
+        Ok(container)
+    }
+
+    /// Inspects a container. Fails unless it is that of the call's task.
+    async fn own_container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
+        let container = self.inspect("containers", id).await?;
+        if call.task_id.is_empty()
+            || container["Config"]["Labels"][TASK_LABEL] != call.task_id.as_str()
+        {
+            return Err(Status::permission_denied("the container is not that of the task"));
         }
         Ok(container)
     }

@@ -35,6 +35,7 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
         Loop::new("network-keys", keys::run(store(), clock(), rng())),
         Loop::spawned("overlay-probes", overlay_probes::run(store(), reports.clone(), links.clone())),
         Loop::new("local-ports", skep_rpc_node_calls::local_ports::run(store(), reports.clone(), links.clone())),
+        Loop::spawned("direct-stops", skep_rpc_node_calls::direct_stops::run(store(), links.clone())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("one-off-leases", deployer.clone().expire_leases()),

@@ -23,8 +23,6 @@ use skep_store::Tables;
 /// The folder of a node whose pair has ended since the task was scheduled. If the program is not
 /// there, the engine rejects the task.
 const DEFAULT_FOLDER: &str = "/var/lib/skep/holder";
-/// A holder stops the guests of its network first, and then its container.
-const EXTRA_STOP_TIME: Duration = Duration::from_secs(60);
 /// The holder's check waits by itself, so it starts at once and never times out.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -63,7 +61,8 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
     // The holder of a VPN takes the network from guests that it cannot stop in time.
     container.capability_add = vec!["CAP_NET_ADMIN".into()];
     container.stop_signal = "SIGTERM".into();
-    container.stop_grace_period = grace_period.saturating_add(EXTRA_STOP_TIME).try_into().ok();
+    container.stop_grace_period =
+        grace_period.saturating_add(skep_objects::holder::EXTRA_STOP_TIME).try_into().ok();
     container.healthcheck = Some(HealthConfig {
         test: vec!["CMD".into(), program, "health".into(), task.id.clone()],
         interval: CHECK_INTERVAL.try_into().ok(),

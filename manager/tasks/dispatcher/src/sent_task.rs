@@ -14,7 +14,7 @@
 
 use skep_objects::task::{is_alive, state};
 use skep_proto::{
-    leaving::is_leaving,
+    leaving::{awaits_direct_stop, is_leaving},
     moves::MOVED_LABEL,
     pairing::{UNLIMITED_LOGS_LABEL, label},
     sticky::PINNED_LABEL,
@@ -70,15 +70,15 @@ impl SentTask {
     }
 }
 
-/// Returns the task without the labels that can change. A task that is leaving gets the desired
-/// state `Running`, so that it keeps running.
+/// Returns the task without the labels that can change. A task that is leaving, or that its daemon
+/// stops, gets the desired state `Running`, so that the engine leaves it alone.
 pub fn final_form(stored: &Task) -> Task {
     let mut task = stored.clone();
     if let Some(annotations) = &mut task.annotations {
         annotations.labels.retain(|name, _| is_constant(name));
     }
     task.annotations.take_if(|annotations| *annotations == Annotations::default());
-    if is_leaving(stored) {
+    if is_leaving(stored) || awaits_direct_stop(stored) {
         task.set_desired_state(TaskState::Running);
     }
     task

@@ -8,6 +8,7 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
+    leaving::has_direct_stop,
     prost_types::Timestamp,
     swarmkit::{Task, TaskState, TaskStatus},
 };
@@ -143,12 +144,26 @@ pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h s
     status
 }
 
+/// Returns the status of a stopped task, if the report is that of the end of a direct stop. The
+/// engine takes that for the container's own end.
+fn as_stopped(task: &Task, reported: &TaskStatus) -> Option<TaskStatus> {
+    let has_exited = matches!(reported.state(), TaskState::Complete | TaskState::Failed);
+    (has_exited && has_direct_stop(task)).then(|| TaskStatus {
+        state: TaskState::Shutdown.into(),
+        message: "shutdown".into(),
+        err: String::new(),
+        ..reported.clone()
+    })
+}
+
 /// Returns the task with the reported status, stamped with who applied it and when. Returns `None`
 /// if nothing changes.
 ///
 /// The timestamps remain those at which the task reached its state, or ended. Engines resend a
 /// status with the current time, but decisions depend on when a task started and when it crashed.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
+    let stopped = as_stopped(task, reported);
+    let reported = stopped.as_ref().unwrap_or(reported);
     let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
     if is_final || !is_new_status(task, reported) {
         return None;

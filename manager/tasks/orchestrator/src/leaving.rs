@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use skep_input::duration::{duration, duration_text};
 use skep_objects::{
+    autoscale::replicas,
+    containers::{is_running, tasks_of},
     node::is_down_or_removed,
     service::DRAIN_DELAY_MAX,
     settings::ServiceSettings,
@@ -16,8 +18,9 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::TaskId,
-    leaving::{self, LEAVING_LABEL},
-    swarmkit::{Service, Task, TaskState},
+    leaving::{self, DIRECT_STOP_LABEL, LEAVING_LABEL},
+    pairing::{DAEMON_LABEL, label},
+    swarmkit::{Node, Service, Task, TaskState},
 };
 use skep_store::{StoreError, Tables, Tx};
 
@@ -30,6 +33,20 @@ pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)
     let delay =
         settings.leaving_time().ok()?.filter(|_| !is_down_or_removed(tables, &task.node_id))?;
     Some((LEAVING_LABEL.to_owned(), duration_text(delay)))
+}
+
+/// Returns the label for a direct stop, if the task is all that runs of its service, and its node
+/// has a daemon.
+pub(super) fn direct_stop_label(tables: &Tables, task: &Task) -> Option<(String, String)> {
+    let service = tables.get_text::<Service>(&task.service_id)?;
+    let node = tables.get_text::<Node>(&task.node_id)?;
+    let is_direct = is_wanted(task)
+        && is_running(task)
+        && node.is_ready()
+        && label(node, DAEMON_LABEL).is_some()
+        && service.spec.as_ref().and_then(replicas) == Some(1)
+        && !tasks_of(tables, service).any(|other| other.id != task.id && is_running(other));
+    is_direct.then(|| (DIRECT_STOP_LABEL.to_owned(), "true".to_owned()))
 }
 
 /// Returns how long the stop of a leaving task is delayed, or `None` if the task is not leaving.

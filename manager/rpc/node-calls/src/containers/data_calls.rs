@@ -1,4 +1,4 @@
-//! Sends commands about volumes, proxies and restarts over a node's link.
+//! Sends commands about volumes, proxies, stops and restarts over a node's link.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,6 +7,7 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
+use skep_objects::{containers::container_id, stop_time::KILL_TIMEOUT};
 use skep_proto::{
     skep::{
         ContainerCall, MachineCommand, NodeCommand, ProxyCommand, VolumeCommand,
@@ -103,13 +104,35 @@ impl Links {
         timeout(RESTART_TIMEOUT, call).await.map_err(|_| no_answer())?.map(drop)
     }
 
+    /// Has a daemon stop the container of a task, and returns when that has ended.
+    pub(crate) async fn stop(
+        &self,
+        daemon_id: &str,
+        task: &Task,
+        grace_period: Duration,
+    ) -> Result<(), Status> {
+        let command = NodeCommand {
+            call: Some(ContainerCall { task_id: task.id.clone(), ..Default::default() }),
+            container_id: container_id(task).unwrap_or_default().to_owned(),
+            stop_seconds: Some(grace_period.as_secs()),
+            ..Default::default()
+        };
+        let call = async {
+            self.call_with_data(daemon_id, command, stream::empty().boxed()).await?.try_next().await
+        };
+        timeout(grace_period.saturating_add(KILL_TIMEOUT), call)
+            .await
+            .map_err(|_| no_answer())?
+            .map(drop)
+    }
+
     async fn call_with_data(
         &self,
         daemon_id: &str,
         command: NodeCommand,
         input: Data,
     ) -> Result<Data, Status> {
-        let command = NodeCommand { call: Some(ContainerCall::default()), ..command };
+        let command = NodeCommand { call: Some(command.call.unwrap_or_default()), ..command };
         let input =
             input.map_ok(Kind::Data).chain(stream::iter([Ok(Kind::End(true))])).map_ok(Into::into);
         let call =

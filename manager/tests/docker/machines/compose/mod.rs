@@ -5,6 +5,7 @@ mod adoption;
 mod applications;
 mod databases;
 mod defaults;
+mod direct_stops;
 mod dumps;
 pub mod histories;
 mod holders;

@@ -25,6 +25,6 @@ pub fn ids<S: Stored>(objects: &[S]) -> HashMap<String, String> {
 }
 
 async fn listed<S: Stored>(connection: &Connection) -> Result<HashMap<String, String>, Failure> {
-    let objects = S::list(connection, Selection::default()).await;
+    let objects = S::list_brief(connection, Selection::default()).await;
     Ok(ids(&objects.map_err(Failure::call(format!("list {}s", S::NOUN)))?))
 }

@@ -65,7 +65,7 @@ async fn stored<S: Stored>(connection: &Connection, typed: &str) -> Result<Found
     let prefixes: Vec<String> =
         [typed].iter().filter(|t| !t.is_empty()).map(|t| (*t).into()).collect();
     let by_name = Selection { name_prefixes: prefixes.clone(), ..Selection::default() };
-    let named = S::list(connection, by_name).await?;
+    let named = S::list_brief(connection, by_name).await?;
     let named: Found = named
         .iter()
         .filter(|object| object.name().starts_with(typed))
@@ -75,7 +75,7 @@ async fn stored<S: Stored>(connection: &Connection, typed: &str) -> Result<Found
         return Ok(named);
     }
     let by_id = Selection { id_prefixes: prefixes, ..Selection::default() };
-    let found = S::list(connection, by_id).await?;
+    let found = S::list_brief(connection, by_id).await?;
     Ok(found.iter().map(|object| (object.id().to_owned(), object.name().to_owned())).collect())
 }
 
@@ -90,6 +90,6 @@ async fn tasks(connection: &Connection, typed: &str) -> Result<Found, Status> {
     let id_prefixes = if typed.is_empty() { Vec::new() } else { vec![typed.to_owned()] };
     let filters = Filters { id_prefixes, ..Filters::default() };
     let tasks = task::list_raw(connection, filters).await?;
-    let names = task::Names::all(connection).await.unwrap_or_default();
+    let names = task::Names::of_tasks(connection, &tasks).await.unwrap_or_default();
     Ok(tasks.iter().map(|task| (task.id.clone(), name(task, &names))).collect())
 }

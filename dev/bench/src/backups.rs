@@ -261,7 +261,7 @@ impl<'m> Server<'m> {
                 self.storage.restic_url("skep")
             ))?;
             // The restore is refused until the engine has joined.
-            let restore = || machine.sh("skep volume restore --all --yes --quiet");
+            let restore = || machine.sh("skep volume restore --all --yes --quiet --detach");
             until_blocking("the restore", START_TIMEOUT, restore)?;
         }
         let rows: u64 = self.wait_for("select count(*) from pgbench_history")?.parse()?;

@@ -118,6 +118,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.ImageFiles/CopyBlob", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.ImageFiles/PullBlob", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/skep.v1.Images/PruneImages", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Lists/ListBriefConfigs", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Lists/ListTaskPages", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/AcceptVolume", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/CancelVolumeOperations", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

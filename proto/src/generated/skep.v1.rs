@@ -8991,6 +8991,22 @@ pub mod lists_client {
                 .server_streaming("/skep.v1.Lists/ListTaskPages", request.into_request())
                 .await
         }
+        /// The configs of Control.ListConfigs without their data. It reads and fails like ListTaskPages.
+        pub async fn list_brief_configs(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::docker::swarmkit::v1::ListConfigsRequest,
+            >,
+        ) -> Result<
+            tonic::Response<
+                super::super::super::docker::swarmkit::v1::ListConfigsResponse,
+            >,
+            tonic::Status,
+        > {
+            self.caller
+                .unary("/skep.v1.Lists/ListBriefConfigs", request.into_request())
+                .await
+        }
     }
 }
 /// The server of `Lists`.
@@ -9016,6 +9032,18 @@ pub mod lists_server {
             &self,
             request: tonic::Request<super::ListTaskPagesRequest>,
         ) -> Result<tonic::Response<Self::ListTaskPagesStream>, tonic::Status>;
+        /// The configs of Control.ListConfigs without their data. It reads and fails like ListTaskPages.
+        async fn list_brief_configs(
+            &self,
+            request: tonic::Request<
+                super::super::super::docker::swarmkit::v1::ListConfigsRequest,
+            >,
+        ) -> Result<
+            tonic::Response<
+                super::super::super::docker::swarmkit::v1::ListConfigsResponse,
+            >,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ListsServer<T>(crate::grpc::server::Responder<T>);
@@ -9040,6 +9068,13 @@ pub mod lists_server {
                         .server_streaming(
                             request,
                             |service, call| T::list_task_pages(service, call),
+                        )
+                }
+                "/skep.v1.Lists/ListBriefConfigs" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_brief_configs(service, call),
                         )
                 }
                 _ => crate::grpc::server::unimplemented(),

@@ -16,10 +16,15 @@ use skep_ctl_base::{
     wait::Wait,
 };
 use skep_ctl_operations::{backup::summary, cluster::cluster};
-use skep_proto::skep::{
-    BackupFacts, ListUsersRequest, RepositorySettings, ResticAccess, RestoreBackupRequest,
-    RestoreOptions,
+use skep_proto::{
+    skep::{
+        BackupFacts, BackupRepository, ListUsersRequest, RepositorySettings, ResticAccess,
+        RestoreBackupRequest, RestoreOptions,
+    },
+    swarmkit::StoreSnapshot,
 };
+use skep_records::Typed as _;
+use skep_restic::Restic;
 use tonic::Request;
 
 use self::{
@@ -93,6 +98,7 @@ impl Restore {
             };
             return selected::restore(&mut session, objects?, options).await;
         }
+        let stored = objects.as_ref().ok().and_then(stored_repository);
         let listed = loaded.listed.take().filter(|_| self.rehearse);
         let mut data = None;
         let old_machines = if let Some((catalog, state)) = listed {
@@ -140,11 +146,12 @@ impl Restore {
         warn_about_users(&session.connection).await;
 
         let Some(mut old_machines) = old_machines else {
-            update_repository(&session.connection, access).await;
+            update_repository(&session.connection, if_outdated(access, stored).await).await;
             return print_next_steps(&mut session, &facts, &restored.node_id).await;
         };
         // The operator needs the next steps also if some nodes are left.
-        let removed = old_machines.remove(&mut session).await;
+        let (removed, access) =
+            futures::join!(old_machines.remove(&mut session), if_outdated(access, stored));
         update_repository(&session.connection, access).await;
         if facts.locked {
             session.output.line(LOCKED)?;
@@ -166,6 +173,27 @@ async fn warn_about_users(connection: &Connection) {
             "users have the roles and credentials of the backup, also those that were revoked since. Check them with 'skep user ls'.",
         );
     }
+}
+
+fn stored_repository(objects: &StoreSnapshot) -> Option<BackupRepository> {
+    let stored = objects.resources.iter().find(|resource| resource.kind == BackupRepository::KIND);
+    skep_records::decode(stored?).ok()
+}
+
+/// Returns the access unless the backup has it, with a key for nodes that still works. To store it
+/// takes seconds, because restic derives a key for each of the steps.
+async fn if_outdated(
+    access: Option<ResticAccess>,
+    stored: Option<BackupRepository>,
+) -> Option<ResticAccess> {
+    let access = access?;
+    let Some(BackupRepository { access: Some(old), node_access: Some(of_nodes), .. }) = stored
+    else {
+        return Some(access);
+    };
+    let is_same = old == ResticAccess { key_id: old.key_id.clone(), ..access.clone() };
+    let is_current = is_same && Restic::new(of_nodes).probe().await.is_ok();
+    (!is_current).then_some(access)
 }
 
 /// Gives the restored swarm the access that has just worked: the URL or the keys may have changed

@@ -5,10 +5,13 @@ mod nodes;
 
 use std::collections::BTreeMap;
 
-use skep_proto::swarmkit::{self as api, Config, Network, Secret, Service};
-use tonic::Status;
+use skep_proto::{
+    skep::lists_client::ListsClient,
+    swarmkit::{self as api, Config, Network, Secret, Service},
+};
+use tonic::{Code, Status};
 
-use crate::connect::Connection;
+use crate::connect::{Connection, REPLY_BYTES_MAX};
 
 /// The filters of a listing. An object must match every field, and any one of a field's values.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +39,13 @@ pub trait Stored: Sized {
     async fn get(connection: &Connection, id: &str) -> Result<Option<Self>, Status>;
     /// Lists the objects that match `selection`.
     async fn list(connection: &Connection, selection: Selection) -> Result<Vec<Self>, Status>;
+    /// Lists the objects like [`Stored::list`], but may leave their content out.
+    async fn list_brief(
+        connection: &Connection,
+        selection: Selection,
+    ) -> Result<Vec<Self>, Status> {
+        Self::list(connection, selection).await
+    }
     /// Removes the object; `force` means something for nodes alone.
     async fn remove(connection: &Connection, id: &str, force: bool) -> Result<(), Status>;
     /// Removes the object, which the operator has called `_given`.
@@ -53,7 +63,7 @@ macro_rules! stored {
     ($object:ident, $noun:literal, name: |$this:ident| $name:expr,
      $get:ident($get_request:ident { $get_id:ident }) -> $one:ident,
      $list:ident($list_request:ident, $filters:ident) -> $many:ident,
-     $remove:ident($remove_request:ident { $remove_id:ident })) => {
+     $remove:ident($remove_request:ident { $remove_id:ident }) $(, $item:item)?) => {
         #[allow(clippy::needless_update, reason = "some of the requests have more fields")]
         impl Stored for $object {
             const NOUN: &'static str = $noun;
@@ -90,6 +100,8 @@ macro_rules! stored {
                 let request = api::$remove_request { $remove_id: id.into(), ..Default::default() };
                 connection.control().$remove(connection.request(request)).await.map(drop)
             }
+
+            $($item)?
         }
     };
 }
@@ -112,7 +124,21 @@ stored!(Secret, "secret", name: |secret| spec_name!(secret),
 stored!(Config, "config", name: |config| spec_name!(config),
     get_config(GetConfigRequest { config_id }) -> config,
     list_configs(ListConfigsRequest, list_configs_request) -> configs,
-    remove_config(RemoveConfigRequest { config_id }));
+    remove_config(RemoveConfigRequest { config_id }),
+    async fn list_brief(connection: &Connection, from: Selection) -> Result<Vec<Self>, Status> {
+        let Selection { names, name_prefixes, id_prefixes, labels } = from.clone();
+        let filters = api::list_configs_request::Filters { names, name_prefixes, id_prefixes, labels };
+        let request = connection.request(api::ListConfigsRequest { filters: Some(filters) });
+        let mut lists = ListsClient::new(connection.channel()).max_decoding_message_size(REPLY_BYTES_MAX);
+        match lists.list_brief_configs(request).await {
+            Ok(reply) => Ok(reply.into_inner().configs),
+            // A second call would wait as long again.
+            Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => Err(status),
+            // The whole list waits for a leader, and works with any.
+            Err(_) => Self::list(connection, from).await,
+        }
+    }
+);
 stored!(Network, "network", name: |network| spec_name!(network),
     get_network(GetNetworkRequest { network_id }) -> network,
     list_networks(ListNetworksRequest, list_networks_request) -> networks,

@@ -82,7 +82,7 @@ pub trait Shown: Stored {
 /// Lists the objects of a kind, in the order of their names.
 pub async fn list<S: Shown>(command: List, mut session: Session) -> Result<(), Failure> {
     let selection = selection(&command.filter)?;
-    let found = S::list(&session.connection, selection).await;
+    let found = S::list_brief(&session.connection, selection).await;
     let mut found = found.map_err(Failure::call(format!("list {}s", S::NOUN)))?;
     found.sort_by_cached_key(|object| (natural(object.name()), object.id().to_owned()));
     let rows: Vec<Value> = found.iter().map(S::row).collect();

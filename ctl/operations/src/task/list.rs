@@ -62,9 +62,12 @@ pub async fn print(asked: Filters, listing: Listing, mut session: Session) -> Re
     let is_table = listing.options.format == Format::Table && !listing.options.quiet;
     let cut = is_table && !listing.no_trunc;
     let mut pages = brief_pages(connection, filter.asked.clone()).await?;
-    let names = if listing.no_resolve { Names::default() } else { Names::all(connection).await? };
+    let mut names = Names::default();
     let mut history = History::new();
     while let Some(page) = pages.try_next().await? {
+        if !listing.no_resolve {
+            names.add(connection, &page).await?;
+        }
         for task in page.into_iter().filter(|task| filter.admits(task, &names)) {
             let row = row(&task, &names, is_table, cut);
             history.add(task, row);

@@ -66,12 +66,12 @@ impl Ps {
         let connection = &session.connection;
         let Chosen { stack, services, .. } = self.choice.find(connection).await?;
         let service_ids = services.iter().map(|service| service.id.clone()).collect();
-        let (health, tasks, names, old_images) = tokio::try_join!(
+        let (health, tasks, old_images) = tokio::try_join!(
             health(connection),
             task::list(connection, Filters { service_ids, ..Filters::default() }),
-            Names::all(connection),
             OldImages::of(connection, &services),
         )?;
+        let names = Names::of_tasks(connection, &tasks).await?;
         // Without a repository, the call fails.
         let backups = repository::summary(connection).await.unwrap_or_default().statuses;
         let row = |service: &Service| {

@@ -17,7 +17,7 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     GetExtension GetResource ListResources GetVolume ListVolumes GetRootCACertificate Check \
     SubscribeLogs Watch ListAuditRecords GetSignInOptions GetSignInUrl GetDeviceCode GetIdentity \
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
-    Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
+    Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages ListBriefConfigs \
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease PlanWriters \
     ListImageUpdates GetReboots ListUnusedVolumes ListNodeData GetRepository ListBackups ListBackupRuns \
     ListLocalVolumes ListVolumeOperations ListCertificates ListDnsZones ListReceivers \

@@ -41,7 +41,7 @@ const WEAKEST: [(Role, &str); 6] = [
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
          ListVolumeOperations ListNodeData ListCertificates ListSwarmImages GetRepository ListBackupRuns \
-         ListImageUpdates",
+         ListImageUpdates ListBriefConfigs",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),

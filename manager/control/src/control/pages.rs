@@ -11,9 +11,9 @@ use skep_proto::{
     role_constraint::as_written,
     skep::{ListTaskPagesRequest, lists_server::Lists},
     swarmkit::{
-        Annotations, Config, ContainerSpec, ListConfigsRequest, ListSecretsRequest,
-        ListServicesRequest, ListTasksRequest, ListTasksResponse, Meta, Secret, Service, Task,
-        TaskSpec, TaskStatus, task_spec::Runtime,
+        Annotations, Config, ContainerSpec, ListConfigsRequest, ListConfigsResponse,
+        ListSecretsRequest, ListServicesRequest, ListTasksRequest, ListTasksResponse, Meta, Secret,
+        Service, Task, TaskSpec, TaskStatus, task_spec::Runtime,
     },
 };
 use tokio::time::timeout;
@@ -98,6 +98,19 @@ impl Lists for ControlService {
         // So the gateway drops a list that is not read.
         response.extensions_mut().insert(UntilSent(CancellationToken::new().drop_guard().into()));
         Ok(response)
+    }
+
+    async fn list_brief_configs(
+        &self,
+        request: Request<ListConfigsRequest>,
+    ) -> Result<Response<ListConfigsResponse>, Status> {
+        let brief = |stored: &Arc<Config>| {
+            let mut config = Config::clone(stored);
+            config.spec.iter_mut().for_each(|spec| spec.data.clear());
+            config
+        };
+        let found = config::find(&self.caught_up().await?, request.into_inner(), brief).await?;
+        Ok(found.map(|configs| ListConfigsResponse { configs }))
     }
 }
 

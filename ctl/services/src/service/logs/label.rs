@@ -37,9 +37,13 @@ impl Labels {
         service_ids: Vec<String>,
         style: Style,
     ) -> Result<Labels, Failure> {
-        let names = if style.resolved { Names::all(connection).await? } else { Names::default() };
         let filters = Filters { service_ids, ..Filters::default() };
         let tasks = task::list(connection, filters).await?;
+        let names = if style.resolved {
+            Names::of_tasks(connection, &tasks).await?
+        } else {
+            Names::default()
+        };
         let mut labels = Labels {
             connection: connection.clone(),
             style,
@@ -63,6 +67,10 @@ impl Labels {
                 node_id: context.node_id.clone(),
                 ..Task::default()
             });
+            if self.style.resolved {
+                // If this fails, the label has IDs.
+                let _ = self.names.add(&self.connection, std::slice::from_ref(&task)).await;
+            }
             self.learn(&task);
         }
         let label = self.by_task.get(&context.task_id).map(String::as_str).unwrap_or_default();

@@ -243,6 +243,7 @@ rules! {
     }
     "skep.v1.Lists" {
         ListTaskPages => needs(Discover).filters::<swarmkit::ListTasksResponse>();
+        ListBriefConfigs => needs(View).filters::<swarmkit::ListConfigsResponse>();
     }
     "skep.v1.Summaries" {
         WatchSummaries => needs(View).filters::<skep::WatchSummariesResponse>();

@@ -13,5 +13,5 @@ pub use plan::{
     RequiredExternalCa, RotationPlan, RotationRefusal, RotationStep, WhichRoot, begin, decide,
     signs_locally,
 };
-pub use progress::{Issuer, ROTATE_BATCH, finish, needs_renewal, rotate_batch, target_issuer};
+pub use progress::{Issuer, finish, needs_renewal, rotate_batch, target_issuer};
 pub use status::{ExpectedTls, TlsStatus};

@@ -14,6 +14,16 @@ use tower::Service;
 /// claim one.
 pub const BROWSER_ADDR: HeaderName = HeaderName::from_static("skep-browser-addr");
 
+/// Says that the caller accepts an answer that was just computed for somebody else.
+pub const ACCEPTS_RECENT: &str = "skep-accepts-recent";
+
+/// Returns a request with [`ACCEPTS_RECENT`], for a list that is repeated.
+pub fn accepting_recent<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(ACCEPTS_RECENT, 1.into());
+    request
+}
+
 /// The user on whose behalf calls are made.
 #[derive(Clone, Debug, Default)]
 pub struct OnBehalfOf {

@@ -6,10 +6,6 @@ use skep_proto::swarmkit::{JoinTokens, Node, RootCa as StoredRoot, issuance_stat
 
 use crate::{JoinToken, RootDigest, certificate::Certificate, root::RootError};
 
-/// Nodes that are asked to renew per round: as many certificates as can be signed within a second
-/// or two.
-pub const ROTATE_BATCH: usize = 30;
-
 /// A certificate issuer: subject and public key (SubjectPublicKeyInfo) as raw DER, as nodes report
 /// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,11 +35,12 @@ pub fn needs_renewal(node: &Node, target: &Issuer) -> bool {
     })
 }
 
-/// Selects the nodes to ask for a renewal in this round, at most [`ROTATE_BATCH`]. Nodes that are
+/// Selects the nodes to ask for a renewal in this round, at most `count`. Nodes that are
 /// already renewing, or have been asked, are skipped.
 pub fn rotate_batch<'a>(
     nodes: impl IntoIterator<Item = &'a Node>,
     target: &Issuer,
+    count: usize,
 ) -> Vec<&'a Node> {
     let settled = |node: &Node| {
         let status = node.certificate.as_ref().and_then(|certificate| certificate.status.as_ref());
@@ -54,7 +51,7 @@ pub fn rotate_batch<'a>(
     nodes
         .into_iter()
         .filter(|node| needs_renewal(node, target) && settled(node))
-        .take(ROTATE_BATCH)
+        .take(count)
         .collect()
 }
 

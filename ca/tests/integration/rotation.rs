@@ -5,9 +5,8 @@ use skep_ca::{
     JoinToken, RootCa,
     root::LEAF_LIFETIME_DEFAULT,
     rotation::{
-        ExpectedTls, ROTATE_BATCH, RotationPlan, RotationRefusal, RotationStep, TlsStatus,
-        WhichRoot, begin, decide, finish, needs_renewal, rotate_batch, signs_locally,
-        target_issuer,
+        ExpectedTls, RotationPlan, RotationRefusal, RotationStep, TlsStatus, WhichRoot, begin,
+        decide, finish, needs_renewal, rotate_batch, signs_locally, target_issuer,
     },
 };
 use skep_proto::swarmkit::{
@@ -246,10 +245,10 @@ fn nodes_are_asked_in_batches_until_all_report_the_new_issuer() {
         (Node::default(), true, true),
     ] {
         assert_eq!(needs_renewal(&node, &target), lags, "{node:?}");
-        assert_eq!(rotate_batch([&node], &target).len(), usize::from(asked), "{node:?}");
+        assert_eq!(rotate_batch([&node], &target, 30).len(), usize::from(asked), "{node:?}");
     }
     let many = vec![node(old_reports, State::Issued); 100];
-    assert_eq!(rotate_batch(&many, &target).len(), ROTATE_BATCH);
+    assert_eq!(rotate_batch(&many, &target, 30).len(), 30);
 }
 
 #[test]

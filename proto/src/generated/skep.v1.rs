@@ -8612,8 +8612,12 @@ pub struct DiagnosisManager {
     #[prost(uint64, tag = "8")]
     pub round_trip_micros: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListServiceHealthRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceHealthRequest {
+    /// If set, the answer may leave out other stacks and their services.
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListServiceHealthResponse {
     #[prost(message, repeated, tag = "1")]

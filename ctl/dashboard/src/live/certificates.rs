@@ -1,7 +1,7 @@
 //! The host names of services, with their certificates.
 
 use serde_json::{Value, json};
-use skep_client::channel::Channel;
+use skep_client::channel::{Channel, accepting_recent};
 use skep_proto::skep::{
     CertificateSummary, ListCertificatesRequest, certificates_client::CertificatesClient,
 };
@@ -13,8 +13,11 @@ pub async fn run(live: Live, channel: Channel) {
     let client =
         CertificatesClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
     let list = || async {
-        let reply =
-            client.clone().list_certificates(ListCertificatesRequest::default()).await.ok()?;
+        let reply = client
+            .clone()
+            .list_certificates(accepting_recent(ListCertificatesRequest::default()))
+            .await
+            .ok()?;
         Some(reply.get_ref().certificates.iter().map(row).collect())
     };
     listing::follow(live, Kind::Certificate, list).await;

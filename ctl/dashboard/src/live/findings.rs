@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use skep_client::channel::Channel;
+use skep_client::channel::{Channel, accepting_recent};
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity};
 use skep_docker_json::words::capitalized;
 use skep_proto::skep::{
@@ -96,7 +96,13 @@ pub async fn run(live: Live, channel: Channel) {
         }
 
         let (began, group) = (Instant::now(), live.change(|tables| tables.verdicts.group()));
-        match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
+        // Another user's diagnosis may be from before a change of the raft group.
+        let request = if live.change(|tables| tables.verdicts.current_diagnosis().is_some()) {
+            accepting_recent(DiagnoseRequest::default())
+        } else {
+            tonic::Request::new(DiagnoseRequest::default())
+        };
+        match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(request)).await {
             Ok(Ok(answer)) => {
                 let answer = answer.into_inner();
                 let has_repository = has_repository(channel.clone(), &answer).await;

@@ -1,7 +1,7 @@
 //! How each service, site and stack is doing, as the manager judges them.
 
 use serde_json::{Value, json};
-use skep_client::channel::Channel;
+use skep_client::channel::{Channel, accepting_recent};
 use skep_proto::skep::{
     HealthVerdict, ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth, SiteHealth,
     StackHealth, diagnosis_client::DiagnosisClient, service_health::Level,
@@ -17,7 +17,10 @@ use super::{
 pub async fn run(live: Live, channel: Channel) {
     let client = DiagnosisClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
     let list = || async {
-        let reply = client.clone().list_service_health(ListServiceHealthRequest {}).await;
+        let reply = client
+            .clone()
+            .list_service_health(accepting_recent(ListServiceHealthRequest::default()))
+            .await;
         Some(reply.ok()?.into_inner())
     };
     listing::repeat(live, list, set).await;

@@ -1,7 +1,7 @@
 //! The CPU, memory and disk in use, added up here so that a browser gets no row for each node.
 
 use serde::Serialize;
-use skep_client::channel::Channel;
+use skep_client::channel::{Channel, accepting_recent};
 use skep_proto::{
     roles::Permission,
     skep::{GetUsageRequest, UsageGroup, UsageRow, stats_client::StatsClient},
@@ -54,7 +54,7 @@ pub async fn run(live: Live, channel: Channel) {
         let sees_nodes = grants.iter().any(|grant| grant.gives(Permission::View, None));
         let group = if sees_nodes { UsageGroup::Node } else { UsageGroup::Stack };
         let request = GetUsageRequest { group: group.into(), ..Default::default() };
-        let reply = client.clone().get_usage(request).await.ok()?;
+        let reply = client.clone().get_usage(accepting_recent(request)).await.ok()?;
         serde_json::to_value(row(&reply.get_ref().rows, sees_nodes)).ok()
     };
     listing::follow(live, Kind::Load, list).await;

@@ -1,7 +1,7 @@
 //! The volumes of all nodes and the cluster volumes, for as long as a browser is connected.
 
 use serde::Serialize;
-use skep_client::channel::Channel;
+use skep_client::channel::{Channel, accepting_recent};
 use skep_proto::skep::{
     ClusterVolume, ListLocalVolumesRequest, LocalVolume, local_volumes_client::LocalVolumesClient,
     volume_operation,
@@ -48,8 +48,11 @@ pub async fn run(live: Live, channel: Channel) {
     let client =
         LocalVolumesClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
     let list = || async {
-        let reply =
-            client.clone().list_local_volumes(ListLocalVolumesRequest::default()).await.ok()?;
+        let reply = client
+            .clone()
+            .list_local_volumes(accepting_recent(ListLocalVolumesRequest::default()))
+            .await
+            .ok()?;
         let cluster = Vec::from_iter(reply.get_ref().cluster_volumes.iter().map(cluster_row));
         live.change(|tables| tables.set(Kind::ClusterVolume, "all", 0, Phase::default(), &cluster));
         serde_json::to_value(Vec::from_iter(reply.get_ref().volumes.iter().map(row))).ok()

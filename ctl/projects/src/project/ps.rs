@@ -67,7 +67,7 @@ impl Ps {
         let Chosen { stack, services, .. } = self.choice.find(connection).await?;
         let service_ids = services.iter().map(|service| service.id.clone()).collect();
         let (health, tasks, old_images) = tokio::try_join!(
-            health(connection),
+            health(connection, &stack),
             task::list(connection, Filters { service_ids, ..Filters::default() }),
             OldImages::of(connection, &services),
         )?;
@@ -107,8 +107,11 @@ impl Ps {
     }
 }
 
-pub async fn health(connection: &Connection) -> Result<ListServiceHealthResponse, Failure> {
-    let request = connection.request(ListServiceHealthRequest::default());
+pub async fn health(
+    connection: &Connection,
+    stack: &str,
+) -> Result<ListServiceHealthResponse, Failure> {
+    let request = connection.request(ListServiceHealthRequest { stack: stack.to_owned() });
     let reply = connection.diagnosis().list_service_health(request).await;
     Ok(reply.map_err(Failure::call("read the state of the services"))?.into_inner())
 }

@@ -30,7 +30,8 @@ impl fmt::Display for Problem {
 /// Lists the current problems of a stack's services. Returns none if the leader cannot report
 /// health.
 pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
-    let Ok((services, all)) = tokio::try_join!(services(connection, stack), health(connection))
+    let Ok((services, all)) =
+        tokio::try_join!(services(connection, stack), health(connection, stack))
     else {
         return Vec::new();
     };

@@ -35,6 +35,11 @@ const REPORT_DELAY: Duration = Duration::from_secs(35);
 /// Computes the health of each service, including its sites. Returns `None` if the stored objects
 /// are not available.
 pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
+    health_in(facts, None)
+}
+
+/// Computes the health like [`health_with_sites`], for one stack or else for all services.
+pub(crate) fn health_in(facts: &Facts<'_>, stack: Option<&str>) -> Option<Vec<ServiceHealth>> {
     let (tables, now) = (facts.tables?, skep_https::seconds(facts.now));
     let plan = planned(tables, now);
     let failures = facts.samples.map(|samples| current_failures(tables, samples, &plan));
@@ -56,7 +61,8 @@ pub fn health_with_sites(facts: &Facts<'_>) -> Option<Vec<ServiceHealth>> {
     let paused = BTreeSet::from_iter(paused.map(|(task, _)| &task.service_id));
     let applications = skep_records::image_updates::Applications::new(tables);
     let ipvs = skep_objects::ipvs::support(tables);
-    let all = tables.all::<Service>().map(|service| {
+    let chosen = tables.all::<Service>().filter(|it| stack.is_none() || labels::stack(it) == stack);
+    let all = chosen.map(|service| {
         let updates = crate::image_updates::summary(&applications, service, now);
         let mut health = ServiceHealth { updates, ..service_health(tables, service, facts.now) };
         if paused.contains(&service.id) && health.level() != Level::Problem {

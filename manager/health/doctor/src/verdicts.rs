@@ -21,16 +21,18 @@ use skep_store::Tables;
 use crate::{
     Facts,
     deployments::{self, Failure},
-    health_with_sites, objects,
+    objects,
     restarts::first_failure,
     rollouts::unresolved_rollback,
     service_health,
 };
 
 /// Judges all services and stacks. Returns `None` if the stored objects are not available.
-pub fn verdicts(facts: &Facts<'_>) -> Option<ListServiceHealthResponse> {
-    let (tables, mut services) = (facts.tables?, health_with_sites(facts)?);
-    let names = deployments::stacks(tables);
+/// With a `stack`, it leaves the others out.
+pub fn verdicts(facts: &Facts<'_>, stack: Option<&str>) -> Option<ListServiceHealthResponse> {
+    let (tables, mut services) = (facts.tables?, crate::site_health::health_in(facts, stack)?);
+    let mut names = deployments::stacks(tables);
+    names.retain(|name| stack.is_none_or(|stack| name == stack));
     let mut stacks = BTreeMap::from_iter(names.iter().map(|name| (name.as_str(), Vec::new())));
 
     for health in &mut services {

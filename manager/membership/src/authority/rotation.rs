@@ -17,9 +17,12 @@ use skep_work::Activity;
 
 use super::{join_admission::state, signers::with_source};
 
-/// Delay between two rounds of a rotation. Together with the size of a round it sets the rate of
-/// renewals: ten a second.
+/// Delay between two rounds of a rotation.
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
+/// The nodes that renew in a round, if the leader has the key of the new root.
+const ROUND_NODES: usize = 500;
+/// An external CA gets ten requests a second, as from a stock manager.
+const EXTERNAL_ROUND_NODES: usize = 30;
 
 /// The next step of a rotation.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,7 +98,9 @@ fn decide(tables: &Tables, root: &RootCa, target: &Issuer) -> Round {
     if !tables.all::<Node>().any(|node| expected.is_late(node)) {
         return Round::Finish;
     }
-    let nodes = rotate_batch(tables.all::<Node>().map(|node| &**node), target);
+    let has_key = root.root_rotation.as_ref().is_some_and(|new| !new.ca_key.is_empty());
+    let count = if has_key { ROUND_NODES } else { EXTERNAL_ROUND_NODES };
+    let nodes = rotate_batch(tables.all::<Node>().map(|node| &**node), target, count);
     Round::Ask(nodes.iter().filter_map(|node| node.id.parse().ok()).collect())
 }
 

@@ -63,7 +63,7 @@ impl DiagnosisService {
     pub(super) async fn decide<T: Send + 'static>(
         &self,
         managers: Vec<DiagnosisManager>,
-        rules: fn(&Facts<'_>) -> T,
+        rules: impl FnOnce(&Facts<'_>) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let view = self.reporter.manager.as_ref().map(|manager| manager.store.view());
         let samples =
@@ -91,10 +91,12 @@ fn not_a_manager() -> Status {
 impl Diagnosis for DiagnosisService {
     async fn list_service_health(
         &self,
-        _: Request<ListServiceHealthRequest>,
+        request: Request<ListServiceHealthRequest>,
     ) -> Result<Response<ListServiceHealthResponse>, Status> {
         let manager = self.reporter.manager.as_ref().ok_or_else(not_a_manager)?;
-        let mut reply = self.decide(Vec::new(), verdicts).await?.ok_or_else(not_a_manager)?;
+        let stack = Some(request.into_inner().stack).filter(|stack| !stack.is_empty());
+        let judge = move |facts: &Facts<'_>| verdicts(facts, stack.as_deref());
+        let mut reply = self.decide(Vec::new(), judge).await?.ok_or_else(not_a_manager)?;
         if manager.raft.status().leader_raft_id == 0 {
             mark_as_unknown(&mut reply);
         }

@@ -15,6 +15,7 @@
 mod authorize;
 mod log;
 mod messages;
+mod shared_answers;
 mod switch;
 
 use std::{
@@ -67,6 +68,7 @@ impl RequestPath {
             .map_request(identify)
             .layer_fn(log::LogCalls)
             .layer_fn(|inner| authorize::Authorize { daemon: shared.clone(), inner })
+            .layer_fn(|inner| shared_answers::SharedAnswers::new(shared.clone(), inner))
             .layer(innermost)
             .service(Switch::new(daemon));
         RequestPath { daemon: shared, service: Layered::new(service) }

@@ -11,7 +11,7 @@ use crate::{findings, sample_swarm::*, samples::silent_manager, sites::tests::ru
 impl Swarm {
     /// Describes the verdicts on the service web and its stack, and the findings about them.
     fn summary(&self) -> String {
-        let reply = self.decide(verdicts).unwrap();
+        let reply = self.decide(|facts| verdicts(facts, None)).unwrap();
         let web = reply.services.iter().find(|health| health.service_name == "web").unwrap();
         let [web, shop] = [&web.verdict, &reply.stacks[0].verdict].map(|verdict| {
             let verdict = verdict.as_ref().unwrap();

@@ -95,7 +95,10 @@ impl<'s> Scope<'s> {
 
     /// Returns whether the user has the permission for the service with this ID.
     pub(crate) fn may_for_service(&self, permission: Permission, id: &str) -> bool {
-        self.may(permission, None) || self.object::<Service>(permission, id).is_ok()
+        // Lists ask this for each service, so it builds no refusal.
+        let service = || self.tables.get_text::<Service>(id);
+        self.may(permission, None)
+            || service().is_some_and(|it| self.may(permission, stack_of(&**it)))
     }
 
     /// Whether the policy of a stack in which it has the permission shares this object.

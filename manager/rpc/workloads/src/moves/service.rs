@@ -71,17 +71,22 @@ impl Moves for MovesService {
             return Err(ControlError::argument("the id of a node must be provided").into());
         }
         let after = request.deadline.map(span).transpose()?;
-        let written = self.store.update(|tx| {
-            let deadline = after.map(|after| later(tx.now(), after));
-            let at_deadline = match request.at_deadline() {
-                DeadlineAction::Drain => AtDeadline::Drain,
-                DeadlineAction::Activate => AtDeadline::Activate,
-            };
-            let max_parallel = Some(request.max_parallel).filter(|count| *count > 0);
-            let drain = Drain { deadline, at_deadline, max_parallel };
-            request.node_ids.iter().try_for_each(|id| begin(tx, id, &drain))
-        });
-        written.await.map_err(ControlError::from)?;
+        let at_deadline = match request.at_deadline() {
+            DeadlineAction::Drain => AtDeadline::Drain,
+            DeadlineAction::Activate => AtDeadline::Activate,
+        };
+        let max_parallel = Some(request.max_parallel).filter(|count| *count > 0);
+
+        // Hundreds of nodes do not fit into one write, so an unknown one is refused before any.
+        let check = |tx: &mut Tx| {
+            request.node_ids.iter().try_for_each(|id| stored::<Node>(tx, id).map(drop))?;
+            Ok::<_, ControlError>(after.map(|after| later(tx.now(), after)))
+        };
+        let deadline = self.store.update(check).await.map_err(ControlError::from)?;
+        let drain = Drain { deadline, at_deadline, max_parallel };
+        let written =
+            self.store.batch_of_any_size(&request.node_ids, |tx, id| begin(tx, id, &drain));
+        written.await.into_iter().collect::<Result<(), _>>().map_err(ControlError::from)?;
         Ok(Response::new(DrainResponse {}))
     }
 
@@ -240,5 +245,41 @@ fn told(tables: &Tables, planned: &skep_scheduler::rebalance::PlannedMove) -> Pl
         from_hostname: hostname(&planned.from),
         to_node_id: planned.to.to_string(),
         to_hostname: hostname(&planned.to),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Annotations, NodeSpec};
+    use skep_raft_group::testing::TestGroup;
+    use skep_store::solo::lead_alone;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn more_nodes_than_fit_into_a_write_are_drained_and_none_if_one_is_unknown() {
+        let store = Store::system();
+        let _solo = lead_alone(&store);
+        let node_ids = Vec::from_iter((0..500).map(|number| format!("node{number}")));
+        for id in &node_ids {
+            // A node with its certificates has about this size.
+            let labels = [("filler".to_owned(), "x".repeat(4000))].into();
+            let annotations = Some(Annotations { labels, ..Default::default() });
+            let spec = Some(NodeSpec { annotations, ..Default::default() });
+            let node = Node { id: id.clone(), spec, ..Default::default() };
+            store.update(|tx| tx.create(node)).await.unwrap();
+        }
+        let moves =
+            MovesService::new(store.clone(), Arc::new(TestGroup::of(&["m"])), Clock::system());
+        let drain = async |node_ids| {
+            moves.drain(Request::new(DrainRequest { node_ids, ..Default::default() })).await
+        };
+        let draining = || store.view().all::<Node>().filter_map(|node| Drain::of(node)).count();
+
+        assert!(drain(vec![node_ids[0].clone(), "unknown".into()]).await.is_err());
+        assert_eq!(draining(), 0);
+
+        drain(node_ids).await.unwrap();
+        assert_eq!(draining(), 500);
     }
 }

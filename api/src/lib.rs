@@ -28,6 +28,7 @@ pub mod raft_transport;
 pub mod removed;
 pub mod routes;
 mod security;
+pub mod shared_answers;
 pub mod snapshot_parts;
 mod subject;
 pub mod versions;

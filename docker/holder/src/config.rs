@@ -47,6 +47,20 @@ pub fn of_real(holder: &Value, plan: &Value, owner: Option<&str>, files: &[Value
     config
 }
 
+/// Whether a container, as the engine inspects it, has a health check.
+pub fn has_health_check(container: &Value) -> bool {
+    matches!(text(&container["Config"]["Healthcheck"]["Test"][0]), "CMD" | "CMD-SHELL")
+}
+
+/// Whether a task has what only a VPN needs: the device for tunnels, or the setting of `wg-quick`.
+/// The right to change the network says less, because DHCP servers have that too.
+pub fn is_of_vpn(holder: &Value, plan: &Value) -> bool {
+    let devices = items(&plan["HostConfig"]["Devices"]).iter().map(|it| &it["PathOnHost"]);
+    let mut paths = devices.chain(items(&holder["Mounts"]).iter().map(|mount| &mount["Source"]));
+    paths.any(|path| path == "/dev/net/tun")
+        || holder["HostConfig"]["Sysctls"]["net.ipv4.conf.all.src_valid_mark"] == "1"
+}
+
 /// The user's labels stay on the holder, because proxies need the container with the address.
 fn labels(holder: &Value) -> Value {
     let all = holder["Config"]["Labels"].as_object().into_iter().flatten();

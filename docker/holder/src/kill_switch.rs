@@ -24,50 +24,74 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the guests keep running without the tunnel.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an owner may be without its tunnel after that, before it counts as unhealthy.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct KillSwitch {
+/// The kill switch of one container.
+pub struct KillSwitch {
     interfaces: Interfaces,
     guests: Guests,
     blocked: BTreeSet<Prefix>,
 }
 
-/// Blocks the way around the present routes, and follows their changes on another thread.
-pub fn start(interfaces: Interfaces, guests: Guests) {
-    let report =
-        |error| log(format_args!("cannot keep the guests' traffic in the tunnel: {error}"));
-    let mut switch = KillSwitch { interfaces, guests, blocked: BTreeSet::new() };
-    match switch.block_routes() {
-        Ok(_) => drop(thread::spawn(move || switch.follow().map_err(report))),
-        Err(error) => report(error),
-    }
-}
-
 impl KillSwitch {
-    fn follow(&mut self) -> io::Result<()> {
+    pub fn new(interfaces: Interfaces, guests: Guests) -> KillSwitch {
+        KillSwitch { interfaces, guests, blocked: BTreeSet::new() }
+    }
+
+    /// Blocks the way around the present routes, and follows their changes on another thread. If it
+    /// `expects_tunnel`, no guest starts before that. Calls `on_loss` if a tunnel does not return.
+    pub fn start(mut self, expects_tunnel: bool, on_loss: impl Fn() + Send + 'static) {
+        let report =
+            |error| log(format_args!("cannot keep the guests' traffic in the tunnel: {error}"));
+        let must_wait = match self.block_routes() {
+            Ok(present) => expects_tunnel && present.is_empty(),
+            Err(error) => return report(error),
+        };
+        if must_wait {
+            log("the guests wait for a tunnel; if this service has none, give it a health check");
+            self.guests.dismiss();
+        }
+        thread::spawn(move || {
+            let waited = if must_wait { self.resume_with_tunnel(u8::MAX, &|| {}) } else { Ok(()) };
+            waited.and_then(|()| self.follow(&on_loss)).map_err(report)
+        });
+    }
+
+    fn follow(&mut self, on_loss: &dyn Fn()) -> io::Result<()> {
         let mut seen_at = Instant::now();
         loop {
             thread::sleep(POLL_INTERVAL);
             let present = self.block_routes()?;
             // Narrower routes come and go with the peers of a mesh.
             let lost = self.blocked.first().filter(|widest| !present.contains(widest));
-            match lost.map(|widest| widest.bits) {
-                Some(_) if seen_at.elapsed() < TUNNEL_TIMEOUT => continue,
-                Some(bits) => self.await_tunnel(bits)?,
-                None => {}
+            if let Some(bits) = lost.map(|widest| widest.bits) {
+                if seen_at.elapsed() < TUNNEL_TIMEOUT {
+                    continue;
+                }
+                self.let_reconnect()?;
+                self.resume_with_tunnel(bits, on_loss)?;
             }
             seen_at = Instant::now();
         }
     }
 
-    /// Lets the VPN connect without guests, until it has a route that is as wide as before.
-    fn await_tunnel(&mut self, bits: u8) -> io::Result<()> {
+    fn let_reconnect(&mut self) -> io::Result<()> {
         log("the tunnel is gone, so the guests stop until it is back");
         self.guests.dismiss();
         // The holder of a guest may have been killed.
         remove_orphans(Path::new(SOCKET_MOUNT), Path::new(RUN_MOUNT))?;
         std::mem::take(&mut self.blocked).iter().for_each(routes::unblock);
+        Ok(())
+    }
 
+    /// Admits guests again when the tunnel has a route with a prefix of at most `bits`.
+    fn resume_with_tunnel(&mut self, bits: u8, on_timeout: &dyn Fn()) -> io::Result<()> {
+        let mut deadline = Some(Instant::now() + RECONNECT_TIMEOUT);
         while routes::into_tunnel(&self.interfaces)?.first().is_none_or(|it| it.bits > bits) {
+            if deadline.take_if(|at| Instant::now() > *at).is_some() {
+                on_timeout();
+            }
             thread::sleep(POLL_INTERVAL);
         }
         // A VPN adds its routes one by one.

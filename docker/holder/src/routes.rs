@@ -43,9 +43,9 @@ impl Prefix {
     /// Returns an address within the prefix.
     fn sample(&self) -> Prefix {
         let sample: &[u8] = if self.family == AF_INET { &SAMPLE_V4 } else { &SAMPLE_V6 };
-        let bytes = (0..).zip(self.address.iter().zip(sample)).map(|(at, (own, sample))| {
+        let bytes = (0..).zip(self.address.iter().zip(sample)).map(|(at, (fixed, sample))| {
             let fixed_bits = u32::from(self.bits).saturating_sub(8 * at);
-            own | sample & u8::MAX.unbounded_shr(fixed_bits)
+            fixed | sample & u8::MAX.unbounded_shr(fixed_bits)
         });
         Prefix { bits: 8 * sample.len() as u8, family: self.family, address: bytes.collect() }
     }
@@ -82,7 +82,7 @@ fn parse(message: &[u8]) -> Option<Route> {
     Some(Route { prefix, table, interface })
 }
 
-/// Returns the widest prefixes whose ordinary traffic goes to an interface that the owner has added.
+/// Returns the widest prefixes whose ordinary traffic goes to an interface of the owner.
 pub fn into_tunnel(interfaces: &Interfaces) -> io::Result<BTreeSet<Prefix>> {
     let all = netlink::request(RTM_GETROUTE, DUMP, &[0; 12])?;
     let routes = all.iter().filter_map(|message| parse(message));

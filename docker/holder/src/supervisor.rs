@@ -17,7 +17,9 @@ use crate::{
     engine::{Engine, encoded},
     folder::Folder,
     guests::{Guests, Lease},
-    items, kill_switch, log,
+    items,
+    kill_switch::KillSwitch,
+    log,
     network::Interfaces,
     orphans, remove_orphans, streams, text,
 };
@@ -41,6 +43,7 @@ enum Change {
     Unhealthy,
     OutOfMemory,
     OwnerEnded,
+    TunnelLost,
     Exited(io::Result<u8>),
 }
 
@@ -135,10 +138,14 @@ impl Holder {
                 return Ok(Some(lease));
             }
             if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                return Err(io::Error::other(format!("{owner}, whose network it uses, is down")));
+                return Err(io::Error::other(format!(
+                    "{owner}, whose network it uses, is down or has no tunnel"
+                )));
             }
             if note_at.take_if(|at| Instant::now() > *at).is_some() {
-                log(format_args!("waiting for a healthy task of {owner} on this node"));
+                log(format_args!(
+                    "waiting for {owner} on this node; its log says if it lacks a tunnel"
+                ));
             }
             if let Ok(Event::Stop) = self.events.recv_timeout(OWNER_POLL_INTERVAL) {
                 return Ok(None);
@@ -155,7 +162,8 @@ impl Holder {
     /// Starts the container, and returns its exit code and why it was stopped.
     fn supervise(&self, id: &str, lease: Option<&Lease>) -> io::Result<(u8, Option<Reason>)> {
         let output = streams::attach(engine(), id, &self.own["Config"])?;
-        self.start(id, lease)?;
+        let has_check = config::has_health_check(&engine().inspect(id)?);
+        self.start(id, lease, has_check)?;
 
         let (guests, mut reason, mut is_healthy) = (Guests::default(), None, false);
         loop {
@@ -180,12 +188,7 @@ impl Holder {
                     is_healthy = true;
                     self.folder.report_healthy()?;
                     if self.plan["IsJob"] != true {
-                        let switch = self.interfaces.clone().map(|it| (it, guests.clone()));
-                        guests.admit(text(&self.plan["Service"]), id, move || {
-                            if let Some((interfaces, guests)) = switch {
-                                kill_switch::start(interfaces, guests);
-                            }
-                        })?;
+                        self.admit(&guests, id, has_check)?;
                     }
                     continue;
                 }
@@ -197,8 +200,15 @@ impl Holder {
                     log(format_args!("the container is unhealthy: {}", last_check(id)));
                     Reason::Unhealthy
                 }
+                // Without a next task, this one may still connect again.
+                Event::Of(_, Change::TunnelLost) if self.plan["IsRestarted"] != true => continue,
+                Event::Of(_, Change::TunnelLost) => {
+                    log("the container is unhealthy: its tunnel has not come back");
+                    Reason::Unhealthy
+                }
                 Event::Of(_, Change::OwnerEnded) => {
-                    log(format_args!("stopping, because {} stops", text(&self.plan["NetworkOf"])));
+                    let owner = text(&self.plan["NetworkOf"]);
+                    log(format_args!("stopping, because {owner} stops or has lost its tunnel"));
                     Reason::OwnerEnded
                 }
             };
@@ -209,8 +219,20 @@ impl Holder {
         }
     }
 
+    /// Begins to admit guests to the network of a container that has become healthy.
+    fn admit(&self, guests: &Guests, id: &str, has_check: bool) -> io::Result<()> {
+        let switch = self.interfaces.clone().map(|it| KillSwitch::new(it, guests.clone()));
+        let expects_tunnel = !has_check && config::is_of_vpn(&self.own, &self.plan);
+        let report = self.reporter(id);
+        guests.admit(text(&self.plan["Service"]), id, move || {
+            if let Some(switch) = switch {
+                switch.start(expects_tunnel, move || report(Change::TunnelLost));
+            }
+        })
+    }
+
     /// Subscribes to the changes of the container, and then starts it.
-    fn start(&self, id: &str, lease: Option<&Lease>) -> io::Result<()> {
+    fn start(&self, id: &str, lease: Option<&Lease>, has_check: bool) -> io::Result<()> {
         let request = format!("POST /containers/{id}/wait?condition=next-exit");
         let (exit, report) = (engine().open(&request, &Value::Null)?, self.reporter(id));
         thread::spawn(move || {
@@ -240,10 +262,9 @@ impl Holder {
             let report = self.reporter(id);
             lease.on_end(move || report(Change::OwnerEnded))?;
         }
-        let check = engine().inspect(id)?["Config"]["Healthcheck"]["Test"].take();
         engine().act(&format!("POST /containers/{id}/start"))?;
         streams::resize(engine(), id);
-        if !matches!(text(&check[0]), "CMD" | "CMD-SHELL") {
+        if !has_check {
             self.reporter(id)(Change::Healthy);
         }
         Ok(())

@@ -15,7 +15,6 @@
 mod authorize;
 mod log;
 mod messages;
-mod shared_answers;
 mod switch;
 
 use std::{
@@ -29,8 +28,10 @@ use http::{
     Request, Response,
     header::{AUTHORIZATION, USER_AGENT},
 };
+use skep_api::shared_answers::SharedAnswers;
 use skep_client::{
     backend::Backend,
+    channel::ACCEPTS_RECENT,
     entrance::{DASHBOARD_USER_AGENT, Entrance},
     identity::Identity,
 };
@@ -42,6 +43,15 @@ use crate::daemon::{Daemon, State};
 
 /// How long a call waits for a daemon that is starting or joining. A small swarm needs under 1 s.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Their answers do not depend on the caller, until the authorization filters them.
+const SHARED_METHODS: [&str; 5] = [
+    "/skep.v1.Certificates/ListCertificates",
+    "/skep.v1.Diagnosis/Diagnose",
+    "/skep.v1.Diagnosis/ListServiceHealth",
+    "/skep.v1.LocalVolumes/ListLocalVolumes",
+    "/skep.v1.Stats/GetUsage",
+];
 
 type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
@@ -68,7 +78,10 @@ impl RequestPath {
             .map_request(identify)
             .layer_fn(log::LogCalls)
             .layer_fn(|inner| authorize::Authorize { daemon: shared.clone(), inner })
-            .layer_fn(|inner| shared_answers::SharedAnswers::new(shared.clone(), inner))
+            .layer_fn(|inner| {
+                let daemon = shared.clone();
+                SharedAnswers::new(move |request| version_if_shared(&daemon, request), inner)
+            })
             .layer(innermost)
             .service(Switch::new(daemon));
         RequestPath { daemon: shared, service: Layered::new(service) }
@@ -112,6 +125,16 @@ impl Service<Request<Body>> for RequestPath {
             service.oneshot(request).await
         })
     }
+}
+
+/// Returns the version of the store, if the call may get the answer to that of another caller.
+fn version_if_shared(daemon: &Daemon, request: &Request<Body>) -> Option<u64> {
+    request
+        .headers()
+        .get(ACCEPTS_RECENT)
+        .filter(|_| SHARED_METHODS.contains(&request.uri().path()))?;
+    let State::Active(node) = daemon.state() else { return None };
+    Some(node.manager()?.view().version())
 }
 
 /// Sets the entrance of a call on the control socket; other calls already have theirs. Then sets

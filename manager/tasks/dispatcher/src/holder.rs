@@ -15,6 +15,7 @@ use skep_proto::{
     swarmkit::{
         ContainerSpec, HealthConfig, Mount, Node, Task, config_reference,
         mount::{BindOptions, Type},
+        restart_policy::RestartCondition,
         secret_reference,
     },
 };
@@ -35,6 +36,9 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
     let node = tables.get_text::<Node>(&task.node_id);
     let folder = node.and_then(|node| label(node, HOLDER_LABEL)).unwrap_or(DEFAULT_FOLDER);
     let (service, is_job) = (service_name(task).to_owned(), task.job_iteration.is_some());
+    let restart = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    let is_restarted =
+        restart.is_none_or(|it| it.condition() != RestartCondition::None && it.max_attempts == 0);
     let Some(container) = task.spec.as_mut().and_then(|spec| spec.container_mut()) else { return };
 
     let grace_period = duration(container.stop_grace_period).unwrap_or(ENGINE_DEFAULT);
@@ -50,6 +54,7 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
         "HostConfig": host_config,
         "Files": files(container),
         "NetworkOf": fields.network_of,
+        "IsRestarted": is_restarted,
         "Service": service,
         "IsJob": is_job,
     });
@@ -58,7 +63,7 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
     let program = format!("{MOUNT_FOLDER}/{}", FILES[0]);
     container.command = vec![program.clone(), "run".into(), task.id.clone()];
     container.user = "0".into();
-    // The holder of a VPN takes the network from guests that it cannot stop in time.
+    // The holder of a VPN adds the routing rules that keep its guests in the tunnel.
     container.capability_add = vec!["CAP_NET_ADMIN".into()];
     container.stop_signal = "SIGTERM".into();
     container.stop_grace_period =

@@ -156,6 +156,26 @@ async fn guests_send_nothing_while_the_tunnel_is_gone_and_return_with_it() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_health_check_guests_wait_for_the_tunnel_and_its_loss_restarts_the_owner() {
+    let Some(home) = Home::start().await else { return };
+    prepare(&home);
+    let services = services(1).replace("sleep 1; real-ip", "sleep 4; real-ip");
+    home.save(
+        &Vec::from_iter(services.lines().filter(|it| !it.contains("healthcheck"))).join("\n"),
+    );
+    home.sh("skep up --quiet");
+    wait_for_traffic(&home);
+    let owner = home.real("vpn");
+
+    home.sh("skep exec vpn real-ip link del wg0");
+    home.until("skep logs vpn", "its tunnel has not come back");
+    wait_for_traffic(&home);
+
+    assert_ne!(home.real("vpn"), owner);
+    assert_eq!(leaks(&home), 0);
+}
+
 fn cause(home: &Home, fault: Fault) {
     let machine = &home.0;
     match fault {

@@ -1,7 +1,5 @@
-//! Lets callers share the answer to a list that reads the whole swarm, if they accept a recent one.
-//!
-//! Each user of the dashboard repeats these lists. The layer comes after the authorization, so each
-//! still gets only their part. No answer is shared across a write to the store.
+//! A layer that lets equal calls share one answer for a moment. It is for lists that read the whole
+//! swarm, and that many callers repeat.
 
 use std::{
     collections::HashMap,
@@ -21,27 +19,16 @@ use http::{HeaderMap, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
 use parking_lot::Mutex;
-use skep_client::channel::ACCEPTS_RECENT;
 use tokio::time::sleep;
 use tonic::{Status, body::Body};
 use tower::{Service, ServiceExt as _};
 
-use crate::daemon::{Daemon, State};
-
-/// The answers of these methods do not depend on the caller.
-const METHODS: [&str; 5] = [
-    "/skep.v1.Certificates/ListCertificates",
-    "/skep.v1.Diagnosis/Diagnose",
-    "/skep.v1.Diagnosis/ListServiceHealth",
-    "/skep.v1.LocalVolumes/ListLocalVolumes",
-    "/skep.v1.Stats/GetUsage",
-];
 /// How long after its call an answer is shared. Nodes report less often.
 const AGE_MAX: Duration = Duration::from_secs(2);
 const REQUEST_BYTES_MAX: usize = 1024;
 
 /// The method, the request, and the version of the store.
-type Key = (&'static str, Bytes, u64);
+type Key = (String, Bytes, u64);
 type Answers = Arc<Mutex<HashMap<Key, Shared<BoxFuture<'static, Answer>>>>>;
 
 /// A response that was read to its end.
@@ -79,24 +66,24 @@ impl Answer {
     }
 }
 
+type Sharing = dyn Fn(&Request<Body>) -> Option<u64> + Send + Sync;
+
+/// The layer around the service `S`. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct SharedAnswers<S> {
-    daemon: Arc<Daemon>,
+pub struct SharedAnswers<S> {
+    sharing: Arc<Sharing>,
     answers: Answers,
     inner: S,
 }
 
 impl<S> SharedAnswers<S> {
-    pub fn new(daemon: Arc<Daemon>, inner: S) -> SharedAnswers<S> {
-        SharedAnswers { daemon, answers: Answers::default(), inner }
-    }
-
-    /// Returns the method and the version of the store, if the call may share its answer.
-    fn sharing(&self, request: &Request<Body>) -> Option<(&'static str, u64)> {
-        request.headers().get(ACCEPTS_RECENT)?;
-        let method = METHODS.into_iter().find(|method| *method == request.uri().path())?;
-        let State::Active(node) = self.daemon.state() else { return None };
-        Some((method, node.manager()?.view().version()))
+    /// `sharing` returns the version of the store if a call may share its answer. No answer is
+    /// shared across a write.
+    pub fn new(
+        sharing: impl Fn(&Request<Body>) -> Option<u64> + Send + Sync + 'static,
+        inner: S,
+    ) -> Self {
+        SharedAnswers { sharing: Arc::new(sharing), answers: Answers::default(), inner }
     }
 }
 
@@ -121,7 +108,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some((method, version)) = self.sharing(&request) else {
+        let Some(version) = (self.sharing)(&request) else {
             return self.inner.call(request).left_future();
         };
         let (answers, inner) = (self.answers.clone(), self.inner.clone());
@@ -131,7 +118,7 @@ where
                 return Status::invalid_argument("the request is incomplete or too large")
                     .into_http();
             };
-            let body = body.to_bytes();
+            let (method, body) = (head.uri.path().to_owned(), body.to_bytes());
             let request = Request::from_parts(head, Body::new(Full::new(body.clone())));
             let call = inner.oneshot(request).then(|Ok(response)| Answer::read(response));
             share(&answers, (method, body, version), call).await.into_response()
@@ -166,7 +153,7 @@ mod tests {
         let answers = Answers::default();
         let ask = async |version, fresh: &'static str| {
             let call = async move { Answer { data: fresh.into(), ..Answer::default() } };
-            share(&answers, (METHODS[0], Bytes::new(), version), call).await.data
+            share(&answers, ("/list".into(), Bytes::new(), version), call).await.data
         };
 
         assert_eq!([ask(1, "a").await, ask(1, "b").await, ask(2, "c").await], ["a", "a", "c"]);

@@ -28,7 +28,8 @@ pub const PACK: &str = r#"set -e; mkdir root; cd root
     printf '%s\n' root:x:0:0::/:/bin/sh www-data:x:33:33::/:/bin/sh mysql:x:999:999::/:/bin/sh > etc/passwd
     printf '%s\n' root:x:0: www-data:x:33: mysql:x:999: > etc/group
     chown 33:33 html
-    tar -c . | docker import -c 'ENV PATH=/bin:/usr/bin:/usr/sbin:/usr/lib/rabbitmq/bin LANG=C.UTF-8' - programs
+    tar -c . | docker import -c 'ENV LANG=C.UTF-8' \
+        -c "ENV PATH=/bin:/usr/bin:/usr/sbin:/usr/lib/rabbitmq/bin:$(dirname $(which node))" - programs
     cd ..; rm -r root"#;
 const IMAGES: [(&str, &str); 4] =
     [("queue", "/var/lib/rabbitmq"), ("db", "/var/lib/mysql"), ("blog", "/html"), ("api", "/data")];

@@ -16,7 +16,11 @@ fn times(machine: &Machine, task: &str, state: &str) -> usize {
 async fn an_engine_repeats_statuses_with_new_times_and_the_stored_ones_stay() {
     let Some(machines) = Machine::start(1).await else { return };
     let machine = &machines[0];
-    machine.start_skepd(&["--log-level=info,skep_dispatcher::service=trace"]);
+    // Without access to containers, skepd leaves each stop to the engine.
+    machine.start_skepd(&[
+        "--log-level=info,skep_dispatcher::service=trace",
+        "--container-access=none",
+    ]);
     machine.init();
     let skep = |words: &str| machine.skep(&Vec::from_iter(words.split(' ')));
     let running_task = |other_than: &str| {

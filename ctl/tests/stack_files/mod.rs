@@ -133,7 +133,7 @@ fn stacks() -> BTreeMap<String, Vec<PathBuf>> {
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("stack").join("tests/files")
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("compose").join("files/tests/files")
 }
 
 fn deploy(engine: &Engine, stacks: &BTreeMap<String, Vec<PathBuf>>) {

@@ -1,11 +1,12 @@
-//! Access rules for reaching the container of a task, and for viewing its resource usage.
+//! Access rules for reaching the container of a task, and for viewing usage and health.
 
 use skep_objects::containers;
 use skep_proto::{
-    roles::Permission::{Administer, Deploy, Exec, View},
+    roles::Permission::{Administer, Deploy, Discover, Exec, View},
     skep::{
         ContainerFrame, ContainerOperation, GetUsageHistoryRequest, GetUsageRequest,
-        GetUsageResponse, ListContainersResponse, UsageGroup, get_usage_history_request::Subject,
+        GetUsageResponse, ListContainersResponse, ListServiceHealthRequest, UsageGroup,
+        get_usage_history_request::Subject,
     },
     swarmkit::{Service, Task},
 };
@@ -67,6 +68,12 @@ impl Request for GetUsageRequest {
             scope.require(View, Some(&self.stack))?;
         }
         if self.group() == UsageGroup::Node { scope.require(View, None) } else { Ok(()) }
+    }
+}
+
+impl Request for ListServiceHealthRequest {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        if self.stack.is_empty() { Ok(()) } else { scope.require(Discover, Some(&self.stack)) }
     }
 }
 

@@ -77,6 +77,7 @@ targets! {
     skep::ContainerFrame: |request, tables| request.call().map(|call| container(tables, call)).unwrap_or_default();
     skep::GetUsageRequest: |request, tables| services(tables, &request.service_ids);
     skep::GetUsageHistoryRequest: |_request, _| Target::default();
+    skep::ListServiceHealthRequest: |request, _| stack(&request.stack);
     skep::PruneImagesRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).flag(request.dry_run, "dry run");
     skep::ListMissingBlobsRequest: |request, _| stack(&request.stack);
     skep::UploadBlobRequest: |request, _| stack(&request.stack).with(&request.digest);

@@ -147,7 +147,7 @@ rules! {
     "skep.v1.Diagnosis" {
         GetReport => admin();
         Diagnose => needs(View).filters::<skep::DiagnoseResponse>();
-        ListServiceHealth => needs(Discover).filters::<skep::ListServiceHealthResponse>();
+        ListServiceHealth => needs(Discover).checks::<skep::ListServiceHealthRequest>().filters::<skep::ListServiceHealthResponse>();
     }
     "skep.v1.Notifications" {
         ListReceivers => admin();

@@ -53,7 +53,9 @@ async fn commands_reach_the_real_container_and_its_ends_reach_the_task() {
     // The end of the container may kill this command too.
     home.sh("skep exec media kill -USR2 1 || test $? = 137");
     home.until("skep service ps --no-trunc home_media", "exit (7)");
-    home.until("skep exec media rm /www/index.html && echo it-is-gone", "it-is-gone");
+    // Before its first success, a check that fails is within the start period.
+    home.until("skep service ps --format '{{.CurrentState}}' home_media", "Running");
+    home.sh("skep exec media rm /www/index.html || test $? = 137");
     home.until("skep logs media", "the container is unhealthy");
     home.until("skep logs media", "goodbye");
 

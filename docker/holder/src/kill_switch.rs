@@ -42,11 +42,9 @@ impl KillSwitch {
     /// Blocks the way around the present routes, and follows their changes on another thread. If it
     /// `expects_tunnel`, no guest starts before that. Calls `on_loss` if a tunnel does not return.
     pub fn start(mut self, expects_tunnel: bool, on_loss: impl Fn() + Send + 'static) {
-        let report =
-            |error| log(format_args!("cannot keep the guests' traffic in the tunnel: {error}"));
         let must_wait = match self.block_routes() {
             Ok(present) => expects_tunnel && present.is_empty(),
-            Err(error) => return report(error),
+            Err(error) => return self.give_up(&error, &on_loss),
         };
         if must_wait {
             log("the guests wait for a tunnel; if this service has none, give it a health check");
@@ -54,8 +52,17 @@ impl KillSwitch {
         }
         thread::spawn(move || {
             let waited = if must_wait { self.resume_with_tunnel(u8::MAX, &|| {}) } else { Ok(()) };
-            waited.and_then(|()| self.follow(&on_loss)).map_err(report)
+            if let Err(error) = waited.and_then(|()| self.follow(&on_loss)) {
+                self.give_up(&error, &on_loss);
+            }
         });
+    }
+
+    /// No guest runs without the rules. The next task of the owner tries again.
+    fn give_up(&self, error: &io::Error, on_loss: &dyn Fn()) {
+        log(format_args!("no guest may run, because its traffic could leave the tunnel: {error}"));
+        self.guests.dismiss();
+        on_loss();
     }
 
     fn follow(&mut self, on_loss: &dyn Fn()) -> io::Result<()> {

@@ -203,7 +203,9 @@ impl Holder {
                 // Without a next task, this one may still connect again.
                 Event::Of(_, Change::TunnelLost) if self.plan["IsRestarted"] != true => continue,
                 Event::Of(_, Change::TunnelLost) => {
-                    log("the container is unhealthy: its tunnel has not come back");
+                    log(
+                        "the container is unhealthy: its tunnel has not come back, or is not protected",
+                    );
                     Reason::Unhealthy
                 }
                 Event::Of(_, Change::OwnerEnded) => {

@@ -11,12 +11,12 @@ use skep_client::channel::{Channel, OnBehalfOf};
 use skep_proto::skep::{GetIdentityRequest, Grant, authentication_client::AuthenticationClient};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Code, Status};
 
-use crate::live::Live;
+use crate::live::{Live, tick::next_tick};
 
 /// Interval at which the user's grants are read again while the swarm is watched for them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -121,7 +121,7 @@ impl User {
 async fn check(user: Weak<User>, live: Live) {
     let mut used_at = Instant::now();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        next_tick(CHECK_INTERVAL).await;
         let Some(user) = user.upgrade() else { return };
         user.refresh().await;
         if live.has_browsers() {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use serde::Serialize;
 use skep_client::channel::{Channel, accepting_recent};
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Severity};
@@ -16,15 +17,16 @@ use super::{
     Live,
     listing::IDLE_INTERVAL,
     tables::{Kind, Phase, Tables},
+    tick::next_tick,
     verdicts::{self, Diagnosis},
 };
 
 /// A diagnosis reads all tasks and writes to the managers' disks. The delay after it is this many
 /// times its duration …
 const DELAY_FACTOR: u32 = 20;
-/// … within these bounds.
-const DELAY_MIN: Duration = Duration::from_secs(3);
-const DELAY_MAX: Duration = Duration::from_secs(15);
+/// … but at most this long. The next one then begins at a multiple of the interval.
+const DELAY_MAX: Duration = Duration::from_secs(12);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The findings wait for this call, which hangs while the swarm has no leader.
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -114,9 +116,11 @@ pub async fn run(live: Live, channel: Channel) {
             Ok(Err(_)) | Err(_) => set(&live, None),
         }
 
-        let delay = (DELAY_FACTOR * began.elapsed()).clamp(DELAY_MIN, DELAY_MAX);
-        // A change of the raft group ends the delay early.
-        let _ = timeout(delay, live.group_changed.notified()).await;
+        let delay = sleep((DELAY_FACTOR * began.elapsed()).min(DELAY_MAX));
+        tokio::select! {
+            () = delay.then(|()| next_tick(POLL_INTERVAL)) => {}
+            () = live.group_changed.notified() => {}
+        }
     }
 }
 

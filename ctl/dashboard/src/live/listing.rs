@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     Live,
     tables::{Kind, Tables},
+    tick::next_tick,
 };
 
 /// Interval between checks for a connected browser while there is none.
@@ -43,6 +44,7 @@ pub async fn repeat<T, F: Future<Output = Option<T>>>(
         }
         let result = timeout(LIST_TIMEOUT, list()).await.ok().flatten();
         live.change(|tables| set(tables, result));
-        sleep((DELAY_FACTOR * began.elapsed()).clamp(POLL_INTERVAL, DELAY_MAX)).await;
+        sleep((DELAY_FACTOR * began.elapsed()).min(DELAY_MAX)).await;
+        next_tick(POLL_INTERVAL).await;
     }
 }

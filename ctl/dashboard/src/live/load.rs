@@ -6,6 +6,7 @@ use skep_proto::{
     roles::Permission,
     skep::{GetUsageRequest, UsageGroup, UsageRow, stats_client::StatsClient},
 };
+use tokio::sync::OnceCell;
 
 use super::{Live, listing, tables::Kind};
 use crate::user::grants;
@@ -48,9 +49,11 @@ struct Disk<'u> {
 pub async fn run(live: Live, channel: Channel) {
     let client =
         StatsClient::new(channel.clone()).max_decoding_message_size(listing::REPLY_BYTES_MAX);
+    // A user's view is started again when their grants change.
+    let known_grants = OnceCell::new();
     let list = || async {
         // The usage of nodes is refused to a user of some stacks, and the audit log records that.
-        let grants = grants(channel.clone()).await.ok()?;
+        let grants = known_grants.get_or_try_init(|| grants(channel.clone())).await.ok()?;
         let sees_nodes = grants.iter().any(|grant| grant.gives(Permission::View, None));
         let group = if sees_nodes { UsageGroup::Node } else { UsageGroup::Stack };
         let request = GetUsageRequest { group: group.into(), ..Default::default() };

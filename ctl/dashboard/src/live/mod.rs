@@ -17,6 +17,7 @@ mod poll;
 mod restarts;
 mod rows;
 mod tables;
+pub mod tick;
 mod timeline;
 mod verdicts;
 mod volumes;

@@ -12,12 +12,13 @@ use skep_proto::skep::{
     NetworkShortagesRequest, NetworkUsageRequest, daemon_client::DaemonClient,
     raft_admin_client::RaftAdminClient,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::{
     Live,
     tables::{Kind, Phase, Tables},
+    tick::next_tick,
     unix_ms, verdicts,
 };
 
@@ -28,22 +29,18 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The leader looks at all tasks to count addresses. The delay until the next poll is this many
 /// times the duration of the last …
 const USAGE_DELAY_FACTOR: u32 = 1_000;
-/// … but at least this long …
-const USAGE_DELAY_MIN: Duration = Duration::from_secs(5);
-/// … and at most this long.
-const USAGE_DELAY_MAX: Duration = Duration::from_secs(60);
+/// … but at most this long. The poll then begins at a multiple of the interval.
+const USAGE_DELAY_MAX: Duration = Duration::from_secs(55);
+const USAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Polls between two samples.
 const POLLS_PER_SAMPLE: u32 = 10;
 
 /// Polls the daemon's own state. Never returns.
 pub async fn run(live: Live, channel: Channel) {
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sampler = Sampler::default();
     let mut daemon = DaemonClient::new(channel.clone());
     let mut raft_admin = RaftAdminClient::new(channel);
     for number in 0..=u32::MAX {
-        ticks.tick().await;
         let status = within(daemon.get_status(GetStatusRequest {})).await;
         let request = GetRaftStatusRequest {};
         let raft = match &status {
@@ -59,10 +56,12 @@ pub async fn run(live: Live, channel: Channel) {
                 live.group_changed.notify_one();
             }
         });
-        let Some(raft) = raft else { continue };
-        if number % POLLS_PER_SAMPLE == 1 {
+        if let Some(raft) = raft
+            && number % POLLS_PER_SAMPLE == 1
+        {
             sampler.take(&live, &raft);
         }
+        next_tick(POLL_INTERVAL).await;
     }
 }
 
@@ -73,8 +72,8 @@ pub async fn follow_addresses(live: Live, backend: Backend) {
         let asked = Instant::now();
         // After an error the old numbers stay.
         let delay = set_usage(&live, &backend).await.map(|()| USAGE_DELAY_FACTOR * asked.elapsed());
-        sleep_until(asked + delay.unwrap_or_default().clamp(USAGE_DELAY_MIN, USAGE_DELAY_MAX))
-            .await;
+        sleep(delay.unwrap_or_default().min(USAGE_DELAY_MAX)).await;
+        next_tick(USAGE_INTERVAL).await;
     }
 }
 

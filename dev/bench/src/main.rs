@@ -9,6 +9,7 @@
 mod all;
 mod backups;
 mod clusters;
+mod commands;
 mod docker_api;
 mod exec;
 mod failover;
@@ -26,7 +27,6 @@ mod output;
 mod process;
 mod samples;
 mod scale;
-mod stacks;
 mod statistics;
 mod target;
 mod train;
@@ -70,8 +70,8 @@ enum Command {
     Scale(scale::Scale),
     /// Measure Docker's Engine API: requests per second, latency, CPU and memory
     DockerApi(docker_api::DockerApi),
-    /// Measure the commands for a large stack
-    Stacks(stacks::Stacks),
+    /// Measure the commands for a project and for nodes, in a swarm of simulated workers
+    Commands(commands::Commands),
     /// Compare exec and cp through a follower with local ones, on real engines; needs root
     Exec(exec::Exec),
     /// Compare a task with a holder to a plain one, on a real engine; needs root
@@ -108,7 +108,7 @@ async fn main() -> ExitCode {
             Command::Failover(failover) => failover.run().await,
             Command::Scale(scale) => scale.run().await,
             Command::DockerApi(docker_api) => docker_api.run().await,
-            Command::Stacks(stacks) => stacks.run().await,
+            Command::Commands(commands) => commands.run().await,
             Command::Holder(holder) => tokio::task::spawn_blocking(|| holder.run()).await?,
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,

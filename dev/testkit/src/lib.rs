@@ -25,8 +25,7 @@ pub mod replica;
 pub mod requirements;
 pub mod restic;
 pub mod skepd_process;
+pub mod slow_line;
 pub mod small_disk;
 pub mod wait;
 pub mod writers;
-
-mod slow_line;

@@ -34,15 +34,20 @@ const COMPARED: [(&str, &str); 6] = [
 ];
 
 /// The other parts that compare versions.
-const ALSO_COMPARED: [(&str, &str); 4] = [
+const ALSO_COMPARED: [(&str, &str); 9] = [
     ("up", "up"),
+    ("commands", "commands"),
+    ("commands-50", "commands --services 50"),
+    ("commands-distant", "commands --round-trip 40ms"),
+    ("commands-50-distant", "commands --services 50 --round-trip 40ms"),
+    ("commands-large", "commands --nodes 1000"),
     ("images", "images --changes 1"),
     ("idle", "idle --machines 3 --warm-up 2m --duration 3m"),
     ("large", "scale --nodes 10000 --tasks 100000 --rounds 3"),
 ];
 
 /// The parts that measure only the new version.
-const OTHERS: [(&str, &str); 12] = [
+const OTHERS: [(&str, &str); 11] = [
     ("largest", "scale --nodes 30000 --tasks 300000 --rounds 2"),
     ("large-failover", "scale --nodes 10000 --tasks 100000 --kill-leader"),
     ("large-idle", "scale --nodes 10000 --idle 20"),
@@ -51,7 +56,6 @@ const OTHERS: [(&str, &str); 12] = [
     ("volumes", "volumes --mebibytes 1024 --files 50000"),
     ("backups", "backups --mebibytes 1024 --rounds 3"),
     ("users", "writes --self-cluster 3 --users 1000 --writers 1,64 --rounds 3 --window 1s"),
-    ("stacks", "stacks"),
     ("exec", "exec --mebibytes 256"),
     ("samples", "samples"),
     ("docker-api", "docker-api --window 2s"),

@@ -13,6 +13,7 @@
 pub mod console;
 
 pub mod browser;
+pub mod concurrent;
 pub mod connect;
 pub mod errors;
 pub mod fields;

@@ -6,6 +6,7 @@ use skep_proto::swarmkit::Node;
 use tonic::Code;
 
 use crate::{
+    concurrent::try_concurrently,
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored},
@@ -48,6 +49,14 @@ pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, 
     }
     let own = own_node_id(connection).await?;
     resolve(connection, &own).await
+}
+
+/// Finds the node for each name, like [`resolve_node`].
+pub async fn resolve_nodes(
+    connection: &Connection,
+    given: &[String],
+) -> Result<Vec<Node>, Failure> {
+    try_concurrently(given.iter().map(|given| resolve_node(connection, given))).await
 }
 
 /// Returns the ID of the node that the daemon runs on.

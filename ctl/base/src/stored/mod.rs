@@ -6,6 +6,7 @@ pub mod rows;
 use serde_json::Value;
 
 use crate::{
+    concurrent::concurrently,
     errors::Failure,
     input::pairs,
     name_arg::NameArg,
@@ -93,8 +94,9 @@ pub async fn list<S: Shown>(command: List, mut session: Session) -> Result<(), F
 pub async fn inspect<S: Shown>(command: Inspect, mut session: Session) -> Result<(), Failure> {
     let mut found = Vec::new();
     let mut failures = Vec::new();
-    for name in &command.names {
-        match resolve::<S>(&session.connection, name).await {
+    let lookups = command.names.iter().map(|name| resolve::<S>(&session.connection, name));
+    for result in concurrently(lookups).await {
+        match result {
             Ok(object) => found.push(object.inspected()),
             Err(failure) => failures.push(failure),
         }
@@ -114,8 +116,9 @@ pub async fn inspect_with_pretty<S: Shown>(
     }
     let mut failures = Vec::new();
     let mut first = true;
-    for name in &command.inspect.names {
-        match resolve::<S>(&session.connection, name).await {
+    let lookups = command.inspect.names.iter().map(|name| resolve::<S>(&session.connection, name));
+    for result in concurrently(lookups).await {
+        match result {
             Ok(object) => {
                 if !std::mem::take(&mut first) {
                     session.output.line("")?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_ctl_base::{
+    concurrent::concurrently,
     connect::Connection,
     errors::{Failure, one_line},
     objects::Stored as _,
@@ -126,25 +127,11 @@ impl Options {
         let mut running = Vec::new();
         while let Some((_, wave)) = waves.pop_first() {
             let mut changed = Vec::new();
-            for service in &wave {
-                if verb == Verb::Stop
-                    && let Some(result) = self.stop(&session.connection, service).await.transpose()
-                {
-                    match result {
-                        Ok(service) => changed.push(service),
-                        Err(failure) => failures.push(failure),
-                    }
-                    continue;
-                }
-                let edit = async |current: &Service, spec: &mut ServiceSpec| {
-                    let has_ended = verb == Verb::Start
-                        && !tasks(&session.connection, current).await?.iter().any(is_alive);
-                    // Only an update starts tasks that their restart policy has given up.
-                    let verb = if has_ended { Verb::Restart } else { verb };
-                    verb.apply(spec, former_replicas(current, &deployed));
-                    Ok(())
-                };
-                match change(&session.connection, &service.id, edit).await {
+            let changes = wave
+                .iter()
+                .map(|service| self.apply(&session.connection, verb, service, &deployed));
+            for result in concurrently(changes).await {
+                match result {
                     Ok(service) => changed.push(service),
                     Err(failure) => failures.push(failure),
                 }
@@ -167,6 +154,31 @@ impl Options {
             session.output.line(one_line(key(&stack, service.name())))?;
         }
         all_done(failures)
+    }
+
+    /// Stops, starts or restarts one service, and returns it as it is stored then.
+    async fn apply(
+        &self,
+        connection: &Connection,
+        verb: Verb,
+        service: &Service,
+        deployed: &[StackService],
+    ) -> Result<Service, Failure> {
+        if verb == Verb::Stop
+            && let Some(stopped) = self.stop(connection, service).await?
+        {
+            return Ok(stopped);
+        }
+
+        let edit = async |current: &Service, spec: &mut ServiceSpec| {
+            let has_ended =
+                verb == Verb::Start && !tasks(connection, current).await?.iter().any(is_alive);
+            // Only an update starts tasks that their restart policy has given up.
+            let verb = if has_ended { Verb::Restart } else { verb };
+            verb.apply(spec, former_replicas(current, deployed));
+            Ok(())
+        };
+        change(connection, &service.id, edit).await
     }
 
     /// Returns the services whose wait has succeeded, and adds the errors of the others.

@@ -5,11 +5,13 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde_json::json;
 use skep_ctl_base::{
+    concurrent::concurrently,
+    connect::Connection,
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::Stored as _,
     output::{Column, column},
-    resolve::resolve_node,
+    resolve::{resolve_node, resolve_nodes},
     session::Session,
     stored,
     wait::{Messages, Progress},
@@ -22,7 +24,7 @@ use skep_proto::{
         DeadlineAction, DrainRequest, ListMovesRequest, ListMovesResponse, MoveVolumesRequest,
         NodeData,
     },
-    swarmkit::{Node, node_spec::Availability},
+    swarmkit::{Node, NodeSpec, node_spec::Availability},
 };
 
 use super::left_behind::{LeavingTask, confirm_left_data, leaving_tasks, warn_about_drain};
@@ -81,10 +83,7 @@ impl Drain {
     /// Begins to empty all nodes together, and waits until they are empty. Prints each node as it
     /// was named.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let mut nodes = Vec::new();
-        for given in &self.nodes {
-            nodes.push(resolve_node(&session.connection, given).await?);
-        }
+        let nodes = resolve_nodes(&session.connection, &self.nodes).await?;
         let mut moved = Vec::new();
         if self.move_volumes {
             let from_node_ids = nodes.iter().map(|node| node.id.clone()).collect();
@@ -122,19 +121,14 @@ impl Drain {
         let doing = format!("drain {}", self.nodes.join(", "));
         session.connection.moves().drain(request).await.map_err(Failure::call(doing))?;
         if !self.wait.is_detached() {
-            self.follow(&session, node_ids, &nodes).await?;
+            self.follow(&session, node_ids).await?;
         }
         self.nodes.iter().try_for_each(|node| session.output.line(node))
     }
 
-    async fn follow(
-        &self,
-        session: &Session,
-        node_ids: Vec<String>,
-        nodes: &[Node],
-    ) -> Result<(), Failure> {
+    async fn follow(&self, session: &Session, node_ids: Vec<String>) -> Result<(), Failure> {
         let names = self.nodes.join(" ");
-        let request = ListMovesRequest { node_ids, service_ids: Vec::new() };
+        let request = ListMovesRequest { node_ids: node_ids.clone(), service_ids: Vec::new() };
         let mut progress = MoveProgress::new(&session.connection, request, self.wait.is_quiet());
         let messages = Messages {
             timed_out: format!("{names} did not become empty"),
@@ -148,7 +142,7 @@ impl Drain {
             let left = listing.nodes.iter().map(|node| node.tasks_left).sum();
             progress.show(left, &listing.moves);
             if !listing.nodes.iter().any(|node| node.draining) {
-                let mut stopping = drained(session, nodes).await?;
+                let mut stopping = drained(session, &node_ids).await?;
                 stopping.retain(|node| has_tasks(&listing, node));
                 // A node that is not ready reports nothing.
                 if !stopping.iter().any(Node::is_ready) {
@@ -205,44 +199,44 @@ fn has_tasks(listing: &ListMovesResponse, node: &Node) -> bool {
 
 /// Reads the nodes again after their drain has ended. Fails if the availability of one is not
 /// `drain`.
-async fn drained(session: &Session, nodes: &[Node]) -> Result<Vec<Node>, Failure> {
-    let mut drained = Vec::new();
-    for node in nodes {
-        let now = resolve_node(&session.connection, &node.id).await?;
-        if now.spec.as_ref().is_some_and(|spec| spec.availability() != Availability::Drain) {
+async fn drained(session: &Session, node_ids: &[String]) -> Result<Vec<Node>, Failure> {
+    let nodes = resolve_nodes(&session.connection, node_ids).await?;
+    for node in &nodes {
+        if node.spec.as_ref().is_some_and(|spec| spec.availability() != Availability::Drain) {
             return Err(Failure::Paused(format!(
                 "node {} is not drained: its deadline was over, or somebody changed its availability",
-                now.name()
+                node.name()
             )));
         }
-        drained.push(now);
     }
-    Ok(drained)
+    Ok(nodes)
 }
 
 impl Activate {
     /// Makes each node active. One that fails does not keep the others.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let changes = self.nodes.iter().map(|given| activate(&session.connection, given));
         let mut failures = Vec::new();
-        for given in &self.nodes {
-            let changed = async {
-                let node = resolve_node(&session.connection, given).await?;
-                update_node(&session.connection, node, |spec| {
-                    let labels = spec.annotations.as_mut().map(|a| &mut a.labels);
-                    let drains = labels.is_some_and(|labels| labels.remove(DRAIN_LABEL).is_some());
-                    let changes = drains || spec.availability() != Availability::Active;
-                    spec.set_availability(Availability::Active);
-                    changes
-                })
-                .await
-            };
-            match changed.await {
-                Ok(_) => session.output.line(given)?,
+        for (given, result) in self.nodes.iter().zip(concurrently(changes).await) {
+            match result {
+                Ok(()) => session.output.line(given)?,
                 Err(failure) => failures.push(failure),
             }
         }
         stored::all_done(failures)
     }
+}
+
+async fn activate(connection: &Connection, given: &str) -> Result<(), Failure> {
+    let node = resolve_node(connection, given).await?;
+    let edit = |spec: &mut NodeSpec| {
+        let labels = spec.annotations.as_mut().map(|a| &mut a.labels);
+        let drains = labels.is_some_and(|labels| labels.remove(DRAIN_LABEL).is_some());
+        let changes = drains || spec.availability() != Availability::Active;
+        spec.set_availability(Availability::Active);
+        changes
+    };
+    update_node(connection, node, edit).await.map(drop)
 }
 
 /// Adds a hint to a refused move. The refusal may advise an option that only `skep volume move`

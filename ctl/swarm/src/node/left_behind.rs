@@ -76,7 +76,7 @@ pub async fn leaving_tasks_if(
     if tasks.is_empty() {
         return Ok(Vec::new());
     }
-    let names = Names::all(connection).await?;
+    let names = Names::of_tasks(connection, &tasks).await?;
     let sticky = sticky_services(connection).await?;
     let has_volumes = tasks.iter().any(|task| !of_task(task).is_empty());
     let pinned = if has_volumes { pinned_volumes(connection).await? } else { Vec::new() };

@@ -15,8 +15,8 @@ mod update;
 
 use clap::Subcommand;
 use skep_ctl_base::{
-    errors::Failure, name_arg::NameArg, output::InspectOptions, resolve::resolve_node,
-    session::Session, stored,
+    concurrent::concurrently, errors::Failure, name_arg::NameArg, output::InspectOptions,
+    resolve::resolve_node, session::Session, stored,
 };
 use skep_ctl_operations::moves;
 use skep_docker_json as shapes;
@@ -95,11 +95,9 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
 
 impl Remove {
     async fn run(self, session: Session) -> Result<(), Failure> {
-        let mut nodes = Vec::new();
-        for given in &self.nodes {
-            // The removal reports a node that is not found.
-            nodes.extend(resolve_node(&session.connection, given).await.ok());
-        }
+        let lookups = self.nodes.iter().map(|given| resolve_node(&session.connection, given));
+        // The removal reports a node that is not found.
+        let nodes: Vec<Node> = concurrently(lookups).await.into_iter().flatten().collect();
         if !nodes.is_empty() {
             stranded::warn(&session.connection, &nodes, stranded::Change::Removal).await;
         }
@@ -111,8 +109,9 @@ impl Inspect {
     async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut found = Vec::new();
         let mut failures = Vec::new();
-        for given in &self.nodes {
-            match resolve_node(&session.connection, given).await {
+        let lookups = self.nodes.iter().map(|given| resolve_node(&session.connection, given));
+        for result in concurrently(lookups).await {
+            match result {
                 Ok(node) => found.push(node),
                 Err(failure) => failures.push(failure),
             }

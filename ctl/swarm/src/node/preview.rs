@@ -67,7 +67,8 @@ async fn stopped_tasks(
     must_stop: impl Fn(&Task) -> bool,
 ) -> Result<Vec<String>, Failure> {
     let filters = Filters { node_ids: vec![node.id.clone()], ..Filters::default() };
-    let (tasks, names) = (list(connection, filters).await?, Names::all(connection).await?);
+    let tasks = list(connection, filters).await?;
+    let names = Names::of_tasks(connection, &tasks).await?;
     let tasks = tasks.iter().filter(|task| is_alive(task) && must_stop(task));
     let mut stopped = Vec::from_iter(tasks.map(|task| name(task, &names)));
     stopped.sort();

@@ -8,7 +8,7 @@ use skep_ctl_base::{
     objects::{Selection, Stored as _},
     order::natural,
     output::bytes,
-    resolve::resolve_node,
+    resolve::resolve_nodes,
     session::Session,
     stored,
 };
@@ -45,10 +45,7 @@ impl Prune {
     }
 
     async fn chosen_nodes(&self, session: &Session) -> Result<Vec<Node>, Failure> {
-        let mut nodes = Vec::new();
-        for given in &self.nodes {
-            nodes.push(resolve_node(&session.connection, given).await?);
-        }
+        let mut nodes = resolve_nodes(&session.connection, &self.nodes).await?;
         if nodes.is_empty() {
             let all = Node::list(&session.connection, Selection::default()).await;
             nodes = all.map_err(Failure::call("list nodes"))?;

@@ -5,7 +5,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     name_arg::NameArg,
     output::{Column, column},
-    resolve::resolve_node,
+    resolve::resolve_nodes,
     session::Session,
     wait::{Messages, Progress},
 };
@@ -92,10 +92,8 @@ impl Reboot {
 
     async fn start(&self, session: &Session) -> Result<RebootRound, Failure> {
         let connection = &session.connection;
-        let mut node_ids = Vec::new();
-        for given in &self.nodes {
-            node_ids.push(resolve_node(connection, given).await?.id);
-        }
+        let nodes = resolve_nodes(connection, &self.nodes).await?;
+        let node_ids = nodes.into_iter().map(|node| node.id).collect();
         let Reboot { daemon_only, if_needed, dry_run, .. } = *self;
         let request = StartRebootsRequest { node_ids, daemon_only, if_needed, dry_run };
         let started = connection.maintenance().start_reboots(connection.request(request)).await;

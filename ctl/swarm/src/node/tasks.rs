@@ -1,6 +1,6 @@
 //! `skep node ps`.
 
-use skep_ctl_base::{errors::Failure, name_arg::NameArg, resolve::resolve_node, session::Session};
+use skep_ctl_base::{errors::Failure, name_arg::NameArg, resolve::resolve_nodes, session::Session};
 use skep_ctl_operations::task::{self, Listing};
 use skep_proto::swarmkit::list_tasks_request::Filters;
 
@@ -18,10 +18,8 @@ pub struct Tasks {
 impl Tasks {
     /// Prints a row for each task of the nodes.
     pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
-        let mut filters = Filters::default();
-        for given in &self.nodes {
-            filters.node_ids.push(resolve_node(&session.connection, given).await?.id);
-        }
-        task::print(filters, self.listing, session).await
+        let nodes = resolve_nodes(&session.connection, &self.nodes).await?;
+        let node_ids = nodes.into_iter().map(|node| node.id).collect();
+        task::print(Filters { node_ids, ..Filters::default() }, self.listing, session).await
     }
 }

@@ -6,6 +6,7 @@ mod disconnect;
 mod forwarding;
 mod listeners;
 mod raft_group;
+mod raft_identity;
 mod raft_messages;
 mod streams;
 mod support;

@@ -1,6 +1,7 @@
 //! Copies and archives of real folders.
 
 mod archives;
+mod replaced;
 mod trees;
 
 use std::{

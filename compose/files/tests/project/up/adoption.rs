@@ -181,6 +181,16 @@ fn only_the_adoption_itself_ties_a_service_to_its_machine() {
 }
 
 #[test]
+fn an_adoption_in_a_swarm_of_one_node_adds_no_constraint() {
+    let context = Context { ipvs: IpvsSupport { nodes: 1, nodes_without: 0 }, ..adopted(true) };
+
+    let up = service("volumes: ['/srv:/srv:ro']").up_with(&context);
+
+    let placement = up.spec("web").task.as_ref().unwrap().placement.clone();
+    assert_eq!(placement.unwrap_or_default().constraints, [""; 0]);
+}
+
+#[test]
 fn an_adopted_server_on_the_hosts_network_keeps_its_address() {
     let up = service("network_mode: host").up_with(&adopted(false));
     assert_eq!(up.label("web", skep_objects::labels::STICKY), Some("true"));

@@ -140,3 +140,11 @@ fn the_new_path_of_a_running_service_is_not_taken_for_that_of_a_removed_service(
     let up = project("./b:/data", &[]).up_with(&both.up().deployed());
     assert_eq!(up.mounts("web"), ["/data volume shop_b"]);
 }
+
+#[test]
+fn a_read_only_folder_becomes_configs_even_if_it_looks_like_data() {
+    for (name, content) in [("d/a.sqlite", "SQLite format 3\0"), ("d/a.log", "a")] {
+        let up = project("./d:/d:ro", &[(name, content)]).up();
+        assert_lines(&up.mounts("web"), &["/d tmpfs ro", &format!("/{name} config")]);
+    }
+}

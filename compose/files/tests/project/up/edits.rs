@@ -1,9 +1,11 @@
 //! Edits of a project without its folder.
 
-use skep_compose::{Context, Edited, load_project};
+use std::collections::BTreeMap;
+
+use skep_compose::{Context, Edited, Selection, load_project, load_selection};
 
 use super::binds::project;
-use crate::{Files, edits::edit};
+use crate::{Files, edits::edit, file};
 
 const COMPOSE: &str = "
 services:
@@ -84,4 +86,32 @@ fn an_edit_copies_no_local_folder_into_a_volume() {
     let files = project("./d:/d, ./d/a.conf:/d/a.conf:ro", &[("d/a.conf", "a")]);
     assert!(unchanged(&files, &Context::default()).is_none());
     assert!(unchanged(&files, &files.up().deployed()).is_some());
+}
+
+#[test]
+fn a_service_that_was_left_out_can_be_edited_only_if_it_has_no_undeployed_changes() {
+    const FIRST: &str = "
+services: {web: {image: 'web:1'}, db: {image: 'db:1', volumes: ['data:/data']}}
+volumes: {data: {name: first}}";
+    let deploy = |compose: &str, services: Vec<String>| {
+        let (files, selection) = (file(compose), Selection { services, ..Selection::default() });
+        let project = load_selection(&files.search(), &selection).unwrap();
+        project.translate(&Context::default()).unwrap();
+        project
+    };
+    let first = deploy(FIRST, Vec::new()).files().kept_files();
+
+    for (case, compose, earlier, is_held) in [
+        ("only web has changed", FIRST.replace("web:1", "web:2"), vec![first.clone()], false),
+        ("db has changed", FIRST.replace("db:1", "db:2"), vec![first.clone()], true),
+        ("its volume has changed", FIRST.replace("first", "second"), vec![first.clone()], true),
+        ("db was never deployed", FIRST.to_owned(), Vec::new(), true),
+    ] {
+        let project = deploy(&compose, vec!["web".into()]);
+        let mut kept = project.files().kept_files();
+
+        project.release_unchanged(&mut kept, earlier, &BTreeMap::new());
+
+        assert_eq!(kept.held_services, Vec::from_iter(is_held.then_some("db")), "{case}");
+    }
 }

@@ -66,6 +66,22 @@ fn no_port_is_opened_wider_than_the_file_says() {
 }
 
 #[test]
+fn a_service_has_at_most_a_thousand_ports_on_one_address() {
+    let up_to = |last: u16| service(&format!("ports: ['127.0.0.1:2001-{last}:2001-{last}']"));
+
+    assert_eq!(up_to(3000).up().label("web", LOCAL_PORTS).unwrap().split(',').count(), 1000);
+    assert_lines(&up_to(3001).refusals(&Context::default()), &["more than 1000 ports"]);
+}
+
+#[test]
+fn a_network_mode_does_not_silently_replace_the_networks_of_a_service() {
+    for mode in ["host", "none"] {
+        let files = service(&format!("network_mode: {mode}\nnetworks: [default]"));
+        assert_lines(&files.refusals(&Context::default()), &["also has 'networks'"]);
+    }
+}
+
+#[test]
 fn all_names_resolve() {
     let up = file(
         "services:

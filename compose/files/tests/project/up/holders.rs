@@ -37,6 +37,20 @@ fn only_a_value_with_an_effect_makes_a_holder() {
 }
 
 #[test]
+fn a_device_is_a_path_of_the_host_or_a_cdi_name() {
+    for (device, expected) in [
+        ("/dev/a", r#""PathInContainer":"/dev/a""#),
+        ("'/dev/a:/dev/b:r'", r#""PathInContainer":"/dev/b""#),
+        ("nvidia.com/gpu=all", r#""DeviceIDs":["nvidia.com/gpu=all"]"#),
+        ("'nvidia.com/gpu=0:1'", r#""DeviceIDs":["nvidia.com/gpu=0:1"]"#),
+        ("{source: nvidia.com/gpu=0}", r#""DeviceIDs":["nvidia.com/gpu=0"]"#),
+    ] {
+        let found = fields(&service(&format!("devices: [{device}]")).up(), "web").unwrap();
+        assert!(found.contains(expected), "{device}: {found}");
+    }
+}
+
+#[test]
 fn a_guest_and_its_steps_have_no_network_of_their_own_and_run_beside_the_owner() {
     let mut files = file(VPN);
     files.source.profiles = vec!["*".into()];
@@ -72,6 +86,7 @@ fn what_a_guest_cannot_have_is_refused() {
         ("", "network_mode: 'service:vpn', deploy: {mode: global}", "on the node of vpn"),
         ("", "devices: [ttyUSB0]", "write /dev/SOURCE"),
         ("", "gpus: [{count: 1, device_ids: ['0']}]", "not both"),
+        ("", "deploy: {resources: {reservations: {devices: [{count: 1}]}}}", "'capabilities"),
     ] {
         let files =
             file(&format!("services:\n  vpn: {{image: a, {vpn}}}\n  guest: {{image: a, {guest}}}"));

@@ -45,6 +45,19 @@ fn a_new_project_avoids_ipvs_if_any_node_lacks_it() {
 }
 
 #[test]
+fn a_service_that_needs_no_ipvs_is_the_same_without_it() {
+    for fields in ["deploy: {endpoint_mode: dnsrr}", "deploy: {mode: replicated-job}"] {
+        let files = service(fields);
+
+        let with = files.up_with(&on(0, 1, Context::default()));
+        let without = files.up_with(&without_ipvs());
+
+        assert_eq!(without.spec("web"), with.spec("web"), "{fields}");
+        assert_eq!(without.changes, with.changes, "{fields}");
+    }
+}
+
+#[test]
 fn a_running_service_changes_only_if_no_node_can_serve_it() {
     let files = file(SHOP);
     let (with, without) = (files.up(), files.up_with(&without_ipvs()));

@@ -33,13 +33,14 @@ fn a_service_with_only_internal_networks_publishes_no_port() {
         "services:
   db: {image: a, ports: ['5432:5432'], networks: [back]}
   cache: {image: a, ports: ['6379:6379'], networks: [shared]}
+  alone: {image: a, ports: ['9000:9000'], network_mode: none}
   web: {image: a, ports: ['8080:80'], networks: [back, default]}
 networks: {back: {internal: true}, shared: {external: true, name: closed}}",
     )
     .up_with(&Context { internal_networks: ["closed".into()].into(), ..Context::default() });
 
-    let ports = ["db", "cache", "web"].map(|key| published(&up, key));
-    assert_eq!(ports, [vec![], vec![], vec![8080]]);
+    let ports = ["db", "cache", "alone", "web"].map(|key| published(&up, key));
+    assert_eq!(ports, [vec![], vec![], vec![], vec![8080]]);
 }
 
 #[test]

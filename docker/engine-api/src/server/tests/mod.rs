@@ -3,6 +3,7 @@
 mod described;
 mod description;
 mod fields;
+mod lookups;
 mod manager;
 mod newest;
 mod paired;

@@ -8,6 +8,7 @@ mod files;
 mod history;
 mod images;
 mod kinds;
+mod local_ports;
 mod losses;
 mod networks;
 mod one_offs;

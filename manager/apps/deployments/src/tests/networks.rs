@@ -8,8 +8,11 @@ use skep_objects::{
     project_networks, proxy,
 };
 use skep_proto::{
-    skep::{DeploymentRequest, StackFile},
-    swarmkit::{Annotations, Network, NetworkAttachmentConfig, NetworkSpec},
+    skep::{DeploymentRequest, StackFile, deployment_request::Source},
+    swarmkit::{
+        Annotations, Network, NetworkAttachmentConfig, NetworkSpec, Node, Task, TaskSpec,
+        TaskState, node_status, task_spec::Runtime,
+    },
 };
 use tokio::time::sleep;
 
@@ -73,6 +76,74 @@ async fn a_restriction_is_refused_if_the_network_cannot_be_replaced() {
     assert!(world.refusal(&with_back(true, true)).await.contains("another stack has a service"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_project_replaces_its_network_only_if_it_would_work_differently() {
+    let label: fn(&mut NetworkSpec) = |spec| {
+        spec.annotations.get_or_insert_default().labels.insert("team".into(), "a".into());
+    };
+    for (case, change, is_replaced) in
+        [("a label", label, false), ("attachable", |spec| spec.attachable = true, true)]
+    {
+        let world = World::new().await;
+        let id = || world.named::<Network>("shop_back").unwrap().id.clone();
+        let mut request = with_back(false, true);
+        world.succeed(&request).await;
+        let before = id();
+
+        let Some(Source::File(file)) = &mut request.source else { panic!("no file") };
+        change(&mut file.networks[0]);
+        world.succeed(&request).await;
+
+        assert_eq!(id() != before, is_replaced, "{case}");
+        assert_eq!(world.starts("shop_db") > 1, is_replaced, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_project_does_not_replace_the_network_of_another_stack() {
+    let world = World::new().await;
+    world.succeed(&stack("blog", ["shop_back"], service("blog_web", "v1"))).await;
+
+    let refusal = world.refusal(&with_back(true, true)).await;
+
+    assert!(refusal.contains("it belongs to another stack"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_network_is_not_replaced_while_a_plain_container_is_on_it() {
+    let world = World::new().await;
+    world.succeed(&with_back(false, true)).await;
+    let target = world.named::<Network>("shop_back").unwrap().id.clone();
+    let spec = TaskSpec {
+        runtime: Some(Runtime::Attachment(Default::default())),
+        networks: vec![NetworkAttachmentConfig { target, ..Default::default() }],
+        ..Default::default()
+    };
+    let (id, node_id) = ("attachment".into(), "node1".into());
+    let mut task = Task { id, node_id, spec: Some(spec.into()), ..Default::default() };
+    task.set_desired_state(TaskState::Running);
+    task.status.get_or_insert_default().set_state(TaskState::Running);
+    world.store.update(|tx| tx.create(task)).await.unwrap();
+
+    let refusal = world.refusal(&with_back(true, true)).await;
+
+    assert!(refusal.contains("a container that is no task is on it"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_network_is_not_replaced_while_a_node_with_one_of_its_tasks_is_down() {
+    let world = World::new().await;
+    world.succeed(&with_back(false, true)).await;
+    let lose = |node: &mut Node| node.status.as_mut().unwrap().set_state(node_status::State::Down);
+    for id in ["node1", "node2"].map(|id| id.parse().unwrap()) {
+        world.store.update(|tx| tx.modify::<Node>(&id, lose)).await.unwrap();
+    }
+
+    let refusal = world.refusal(&with_back(true, true)).await;
+
+    assert!(refusal.contains("a node with one of its tasks is down"), "{refusal}");
+}
+
 /// Returns a request for a stack with these networks and one service.
 fn stack<const N: usize>(name: &str, networks: [&str; N], wanted: Wanted) -> DeploymentRequest {
     let network = |network: &str| {
@@ -85,12 +156,17 @@ fn stack<const N: usize>(name: &str, networks: [&str; N], wanted: Wanted) -> Dep
     DeploymentRequest { stack: name.into(), ..request }
 }
 
-/// Returns a swarm whose proxy has two networks for projects.
+/// Returns a request for a proxy that has two networks for projects.
+fn proxy_stack(image: &str) -> DeploymentRequest {
+    let networks = [proxy::STACK, &project_networks::name(1), &project_networks::name(2)];
+    let traefik = networks.iter().fold(service(proxy::SERVICE, image), |it, name| on(it, name));
+    stack(proxy::STACK, networks, traefik)
+}
+
+/// Returns a swarm with that proxy.
 async fn with_proxy() -> World {
     let world = World::new().await;
-    let networks = [proxy::STACK, &project_networks::name(1), &project_networks::name(2)];
-    let traefik = networks.iter().fold(service(proxy::SERVICE, "v1"), |it, name| on(it, name));
-    world.succeed(&stack(proxy::STACK, networks, traefik)).await;
+    world.succeed(&proxy_stack("v1")).await;
     world
 }
 
@@ -136,4 +212,35 @@ async fn a_site_that_leaves_the_shared_network_is_named_and_no_rollback_returns_
 
     world.succeed(&DeploymentRequest { stack: "blog".into(), ..rollback() }).await;
     assert_eq!(networks_of(&world, "blog_web"), own);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_proxy_can_be_updated_while_projects_use_its_networks() {
+    let world = with_proxy().await;
+    world.succeed(&stack("blog", [], site("blog"))).await;
+
+    world.succeed(&proxy_stack("v2")).await;
+
+    assert_eq!([world.starts(proxy::SERVICE), world.starts("blog_web")], [2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_without_a_site_joins_no_network_of_the_proxy() {
+    let world = with_proxy().await;
+
+    world.succeed(&stack("blog", [], service("blog_db", "v1"))).await;
+
+    assert_eq!(networks_of(&world, "blog_db"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_update_does_not_restart_a_site_that_is_older_than_the_proxy() {
+    let world = World::new().await;
+    world.succeed(&stack("blog", [], site("blog"))).await;
+    world.succeed(&proxy_stack("v1")).await;
+
+    world.succeed(&stack("blog", [], labelled(site("blog"), "team", "a"))).await;
+
+    assert_eq!(networks_of(&world, "blog_web"), [""; 0]);
+    assert_eq!(world.starts("blog_web"), 1);
 }

@@ -11,9 +11,9 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{
-        ChangeAction,
+        Backup, BackupStatus, ChangeAction,
         DependencyCondition::{Completed, Healthy},
-        DeploymentRequest, OneOffOptions, StackFile, StackService,
+        DeploymentRequest, OneOffOptions, StackFile, StackService, backup_run,
     },
     swarmkit::{Mount, Node, Service, Task, mount, node_status, service_spec::Mode},
 };
@@ -114,6 +114,23 @@ async fn a_failing_step_changes_nothing_and_only_it_runs_again() {
     }
     world.succeed(&release(2, &[EXITS, "exits:2"])).await;
     assert_eq!((world.starts("web1"), names(&world)), (2, "cron db web web1 web2 worker2".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_advice_to_restore_a_backup_names_only_the_step_that_has_failed() {
+    let world = World::new().await;
+    world.succeed(&release(1, &[EXITS, EXITS])).await;
+    let (id, volume, service_name) = ("before".into(), "data".into(), "db".into());
+    let last = Some(Backup { id, volume, service_name, ..Default::default() });
+    let kind = backup_run::Kind::Volumes.into();
+    let status = BackupStatus { kind, volume: "data".into(), last, ..Default::default() };
+    world.store.update(|tx| skep_records::save(tx, &status)).await.unwrap();
+
+    let warnings = world.deploy(&release(2, &["exits:2", CRASHES])).await.warnings;
+
+    let advice = warnings.iter().filter_map(|it| it.split_once(" may have changed data"));
+    let steps: Vec<_> = advice.map(|(step, _)| step).collect();
+    assert_eq!(steps, ["step web2"], "{warnings:?}");
 }
 
 #[tokio::test(start_paused = true)]

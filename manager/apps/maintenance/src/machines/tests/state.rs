@@ -1,6 +1,6 @@
 //! The words that describe a swarm. A word is about node2, unless it ends like `@3`.
 
-use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, cluster};
+use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, cluster, node::SIMULATED_LABEL};
 use skep_proto::{
     moves::DRAIN_LABEL,
     pairing::{DAEMON_LABEL, ENGINE_LABEL, labels_mut},
@@ -130,6 +130,11 @@ impl Writer<'_> {
             }
             "window" => self.label(REBOOT_WINDOW_LABEL, "0 7 * * *"),
             "closed-window" => self.label(REBOOT_WINDOW_LABEL, "0 4 * * *"),
+            "simulated" => self.node(&|node| {
+                let engine =
+                    node.description.get_or_insert_default().engine.get_or_insert_default();
+                engine.labels.insert(SIMULATED_LABEL.into(), "true".into());
+            }),
             "skep-0.7" | "docker-28" => self.node(&|node| {
                 node.spec.get_or_insert_default().set_desired_role(NodeRole::Manager);
                 let engine =

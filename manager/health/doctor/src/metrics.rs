@@ -130,4 +130,16 @@ mod tests {
         assert_eq!(all.len(), 1);
         assert!(!format!("{all:?}").contains("ann"), "{all:?}");
     }
+
+    #[test]
+    fn a_check_that_finds_nothing_wrong_has_no_series() {
+        let managers = [manager("a"), manager("b"), manager("c")];
+        let facts = facts(&managers);
+        assert!(findings(&facts).iter().any(|finding| finding.severity == Severity::Fine));
+
+        let lines = lines(&facts);
+
+        let fine = format!(r#"severity="{}""#, Severity::Fine.as_str());
+        assert!(!lines.iter().any(|line| line.contains(&fine)), "{lines:#?}");
+    }
 }

@@ -45,6 +45,8 @@ fn finding(hostname: &str, old: TooOld, is_manager: bool) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::swarmkit::node_status::State;
+
     use super::{super::samples::*, *};
 
     #[test]
@@ -54,5 +56,23 @@ mod tests {
         report(&mut managers[2]).version = "0.6.0".into();
         let found = old_daemons(&facts(&managers));
         assert_eq!(with_objects(found), ["unsupported-version Problem: id-c"]);
+    }
+
+    #[tokio::test]
+    async fn an_old_recorded_version_counts_unless_the_node_is_down_or_reports_a_newer_one() {
+        let nodes = [("upgraded", State::Ready), ("old", State::Ready), ("down", State::Down)];
+        let (_leader, view) = stored(nodes.map(|(name, state)| {
+            let mut node = engine(name);
+            node.status.get_or_insert_default().set_state(state);
+            let description = node.description.get_or_insert_default();
+            description.engine.get_or_insert_default().engine_version = "skep-0.6.0".into();
+            node
+        }))
+        .await;
+        let managers = [manager("upgraded")];
+
+        let found = old_daemons(&Facts { tables: Some(&view), ..facts(&managers) });
+
+        assert_eq!(with_objects(found), ["unsupported-version Problem: id-old"]);
     }
 }

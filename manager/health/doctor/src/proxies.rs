@@ -180,6 +180,8 @@ mod tests {
     async fn a_site_on_the_shared_network_is_named_unless_its_file_asks_for_that() {
         let store = Store::system();
         let _leader = lead_alone(&store);
+        assert!(shared_sites(&store.view()).is_none(), "there is no site yet");
+
         for (name, aliases) in [("old", vec![]), ("asked", vec!["web".to_owned()])] {
             let mut site = named(name);
             site.labels.insert("skep.compose".into(), "true".into());

@@ -180,3 +180,28 @@ async fn constraints_name_labels_while_a_manager_does_not_know_pairs() {
     assert_eq!(swarm.constraints("web"), [written; 3]);
     assert_eq!(label(&swarm.node("engine"), IS_LABEL), None);
 }
+
+#[tokio::test]
+async fn a_claim_needs_absolute_paths_that_the_kernel_accepts() {
+    let path = |bytes: usize| format!("/{}", "p".repeat(bytes - 1));
+    for (api_socket, holder_folder, refusal) in [
+        (path(108), path(4096), None),
+        (path(109), String::new(), Some("the socket needs")),
+        ("api.sock".into(), String::new(), Some("the socket needs")),
+        (String::new(), path(4097), Some("the holder's folder needs")),
+        (String::new(), "holder".into(), Some("the holder's folder needs")),
+    ] {
+        let swarm = Swarm::new("node.role==manager").await;
+        let engine_node_id = "engine".into();
+        let request =
+            PairRequest { engine_node_id, api_socket, holder_folder, ..Default::default() };
+
+        let claimed = swarm.store.update(|tx| claim(tx, "daemon", &request)).await;
+
+        match (claimed, refusal) {
+            (Ok(()), None) => {}
+            (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
+            (result, expected) => panic!("{result:?}, expected {expected:?}"),
+        }
+    }
+}

@@ -139,7 +139,13 @@ mod tests {
             subnet_size: size,
             ..Default::default()
         };
+        let with_pools = |count| NewClusterOptions {
+            default_address_pool: (0..count).map(|n: u8| format!("10.{n}.0.0/16")).collect(),
+            ..Default::default()
+        };
         let cases = [
+            (with_pools(64), None),
+            (with_pools(65), Some("at most 64 default address pools")),
             (options(&[], 0), None),
             (options(&["10.20.0.0/16", "10.21.0.0/16"], 24), None),
             (options(&["10.20.0.0"], 0), Some("is not a subnet")),

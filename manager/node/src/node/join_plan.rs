@@ -48,4 +48,15 @@ mod tests {
         assert!(error(vec!["h:1".into()]).contains("token"));
         assert!(error(vec![]).contains("addresses"));
     }
+
+    #[test]
+    fn a_fips_swarm_cannot_be_joined() {
+        let plan = |prefix| {
+            let token = format!("{prefix}-{}-{}", "0".repeat(50), "a".repeat(25));
+            JoinPlan::new(vec!["h:1".into()], &token)
+        };
+
+        assert!(plan("SWMTKN-1").is_ok() && plan("SWMTKN-2-0").is_ok());
+        assert!(plan("SWMTKN-2-1").unwrap_err().to_string().contains("FIPS"));
+    }
 }

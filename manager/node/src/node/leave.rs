@@ -48,3 +48,17 @@ impl Node {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{LOCALHOST, Machine};
+
+    #[tokio::test]
+    async fn the_last_manager_is_warned_that_leaving_erases_the_swarm() {
+        let (machine, _) = Machine::manager_at(LOCALHOST).await;
+
+        let refusal = machine.daemon.leave(false).await.unwrap_err().to_string();
+
+        assert!(refusal.contains("Removing the last manager erases all"), "{refusal}");
+    }
+}

@@ -10,4 +10,6 @@ pub mod direct_stops;
 pub mod local_ports;
 pub mod logs;
 pub mod overlay_probes;
+#[cfg(test)]
+mod tests;
 pub mod usage;

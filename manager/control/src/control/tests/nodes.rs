@@ -1,6 +1,7 @@
 //! Nodes: filters, demotion, removal.
 
 use rcgen::{CertificateParams, KeyPair};
+use skep_objects::node::SIMULATED_LABEL;
 use skep_proto::{
     moves::DRAIN_LABEL,
     pairing::{label, labels_mut},
@@ -382,4 +383,20 @@ async fn a_new_availability_replaces_a_drain_and_what_a_stop_would_restore() {
         assert_eq!((stop.availability, stop.returned_at == 0), (chosen.into(), is_still_stopped));
         assert_eq!(label(&updated, DRAIN_LABEL), None);
     }
+}
+
+#[tokio::test]
+async fn a_simulated_worker_cannot_be_promoted() {
+    let h = three_managers().await;
+    let mut worker = node("s", NodeRole::Worker, State::Ready);
+    let engine = worker.description.get_or_insert_default().engine.get_or_insert_default();
+    engine.labels.insert(SIMULATED_LABEL.into(), "true".into());
+    let node_version = version_of(&*h.put(worker).await);
+    let spec = Some(NodeSpec { desired_role: NodeRole::Manager.into(), ..Default::default() });
+
+    let (code, text) =
+        refused!(h, update_node, UpdateNodeRequest { node_id: "s".into(), node_version, spec });
+
+    assert_eq!(code, Code::FailedPrecondition);
+    assert!(text.starts_with("a simulated worker cannot become a manager"), "{text}");
 }

@@ -1,5 +1,6 @@
 //! Secrets and configs.
 
+use skep_proto::skep::lists_server::Lists;
 use skep_proto::swarmkit::{
     Config, ConfigReference, ConfigSpec, CreateConfigRequest, CreateSecretRequest, FileTarget,
     GetConfigRequest, GetSecretRequest, ListConfigsRequest, ListSecretsRequest,
@@ -228,4 +229,19 @@ async fn a_config_is_shown_with_its_data_and_changes_its_labels_alone() {
         says(Code::AlreadyExists, "config c already exists")
     );
     assert_eq!(h.store.view().count::<Config>(), 1);
+}
+
+#[tokio::test]
+async fn a_brief_list_of_configs_has_everything_but_their_content() {
+    let h = Harness::new();
+    let spec = ConfigSpec { annotations: labelled("c"), ..config_spec("c", "content") };
+    done!(h, create_config, CreateConfigRequest { spec: Some(spec) });
+
+    let request = tonic::Request::new(ListConfigsRequest::default());
+    let brief = Lists::list_brief_configs(&h.control, request).await.unwrap().into_inner().configs;
+
+    let mut full = done!(h, list_configs, ListConfigsRequest::default()).configs;
+    let content = std::mem::take(&mut full[0].spec.as_mut().unwrap().data);
+    assert_eq!(content, "content");
+    assert_eq!(brief, full);
 }

@@ -194,3 +194,16 @@ async fn a_service_that_was_removed_during_a_move_returns_to_the_moved_data() {
     swarm.create(service("renamed").label(STICKY)).await;
     assert_eq!((swarm.nodes_of("renamed"), swarm.starts("renamed")), ("node2".into(), vec![1, 2]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_export_does_not_abort_a_move_that_is_copying_the_volume() {
+    let swarm = plain().await;
+    swarm.start_move().await.unwrap();
+    swarm.until(Phase::Copying).await;
+
+    let request = ExportVolumeRequest { name: "data".into(), ..Default::default() };
+    let exported = swarm.volumes.export(&request, 1).await;
+
+    assert_refused(exported.map(drop), "a backup or a move is copying it");
+    swarm.assert_end(Phase::Done, "", "node2").await;
+}

@@ -79,12 +79,47 @@ async fn a_stack_is_not_green_while_one_of_its_services_is_stopped() {
 }
 
 #[tokio::test]
-async fn a_job_is_fine_unless_its_task_finds_no_node_or_has_failed() {
+async fn there_is_no_note_about_stopped_services_while_all_run() {
+    let swarm = Swarm::new(service("web", 1), vec![started(DAY)]).await;
+
+    let found = swarm.decide(stopped_services);
+
+    assert!(found.is_empty(), "{found:?}");
+}
+
+/// The service web as a job of one task, in its first iteration.
+fn job() -> Service {
     let mut job = service("web", 1);
     let job_iteration = Some(Version::default());
     job.job_status = Some(JobStatus { job_iteration, ..Default::default() });
     job.spec.as_mut().unwrap().mode =
         Some(Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 1, total_completions: 1 }));
+    job
+}
+
+#[tokio::test]
+async fn the_trouble_of_a_one_off_job_is_left_to_the_command_that_has_started_it() {
+    let waiting = vec![Task { status: status(TaskState::Pending, 60), ..started(60) }];
+    let retried = vec![ended(35, 15, TaskState::Failed), started(10)];
+    for label in [labels::RUN, labels::PRE_START] {
+        for tasks in [&waiting, &retried] {
+            let mut job = job();
+            let annotations = job.spec.get_or_insert_default().annotations.get_or_insert_default();
+            annotations.labels.insert(label.into(), "db".into());
+            let job_iteration = Some(Version::default());
+            let tasks = tasks.iter().map(|task| Task { job_iteration, ..task.clone() });
+
+            let summary = Swarm::new(job, tasks.collect()).await.summary();
+
+            assert!(summary.starts_with("Idle ") && summary.contains("| Idle idle |"), "{summary}");
+            assert!(!summary.contains("task-failed"), "{summary}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_job_is_fine_unless_its_task_finds_no_node_or_has_failed() {
+    let (job, job_iteration) = (job(), Some(Version::default()));
     for (state, expected) in [
         (TaskState::Running, "Idle job runs | Idle idle | "),
         (TaskState::Complete, "Idle complete | Idle idle | "),

@@ -5,6 +5,7 @@ mod extent;
 mod failed_changes;
 mod mail;
 mod past_outages;
+mod receivers;
 mod world;
 mod wrong_date;
 

@@ -64,3 +64,39 @@ fn host(ip: IpAddr) -> String {
         IpAddr::V6(ip) => format!("[{ip}]"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_ca::Clock;
+
+    use super::*;
+    use crate::{
+        node::NodeFiles,
+        testing::{address, config},
+    };
+
+    #[tokio::test]
+    async fn a_manager_chooses_its_host_only_if_neither_the_operator_nor_the_leader_does() {
+        let folder = tempfile::tempdir().unwrap();
+        for (listen, configured, towards, chosen, advertised) in [
+            ("10.0.0.1:2377", None, None, Some("10.0.0.1"), "10.0.0.1:2377"),
+            ("[fd00::1]:2377", None, None, Some("[fd00::1]"), "[fd00::1]:2377"),
+            // Behind NAT, the configured address decides whether networks are encrypted.
+            ("10.0.0.1:2377", Some("203.0.113.1"), None, None, "203.0.113.1:2377"),
+            // The leader replaces the unspecified address, so a joiner needs no default route.
+            ("0.0.0.0:2377", None, Some("10.0.0.2:2377"), Some("0.0.0.0"), "0.0.0.0:2377"),
+        ] {
+            let listen: SocketAddr = listen.parse().unwrap();
+            let mut config = config(folder.path());
+            config.listen = Some(listen);
+            config.advertise = configured.map(|ip| address(ip.parse().unwrap()));
+            let files = NodeFiles::new(&config.state_dir);
+            let starter = NodeStarter { config: &config, files, clock: Clock::system() };
+
+            let host = starter.advertise_ip(towards).await.unwrap();
+
+            assert_eq!(host.as_deref(), chosen, "{advertised}");
+            assert_eq!(starter.advertise(host, listen), advertised);
+        }
+    }
+}

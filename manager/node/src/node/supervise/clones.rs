@@ -4,9 +4,9 @@
 //! asking for a session, which is how the leader knows of it. The verdict is saved, so a clone
 //! stays one while the original is off. It ends when the leader gives this machine the session.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use futures::future::join_all;
+use futures::{Stream, StreamExt as _, future::join_all, stream};
 use skep_agent::{AgentState, Remote};
 use skep_api::{ChannelPool, ManagerProcess, raft_transport::resolve};
 use skep_ca::SecurityConfig;
@@ -92,22 +92,49 @@ impl Supervisor {
     async fn look_for_original(&self, manager: &Manager) -> String {
         loop {
             sleep(CHECK_INTERVAL).await;
-            // A clone hears from no leader, unless it is the only manager and leads itself.
-            let is_in_doubt =
-                !manager.has_leader() || self.parts.config.address.get().lost.is_some();
-            if !is_in_doubt {
-                continue;
-            }
-
-            let own = manager.process();
-            for addr in member_addrs(manager).await {
-                let other = ManagerProcess::at(manager.pool(), &addr).await;
-                if other.is_some_and(|other| other.node_id == own.node_id && other != *own) {
-                    return addr;
-                }
+            let has_lost_address = self.parts.config.address.get().lost.is_some();
+            let answers = answers_at_member_addrs(manager);
+            let found =
+                find_original(manager.process(), manager.has_leader(), has_lost_address, answers);
+            if let Some(addr) = found.await {
+                return addr;
             }
         }
     }
+}
+
+/// An address, and the manager that answers there.
+type Answer = (String, Option<ManagerProcess>);
+
+/// Returns the address at which another process answers as this node. Polls `answers` only if
+/// there is a reason to doubt that this machine is the original.
+async fn find_original(
+    own: &ManagerProcess,
+    has_leader: bool,
+    has_lost_address: bool,
+    answers: impl Stream<Item = Answer>,
+) -> Option<String> {
+    // A clone hears from no leader, unless it is the only manager and leads itself.
+    let is_in_doubt = !has_leader || has_lost_address;
+    if !is_in_doubt {
+        return None;
+    }
+
+    let mut answers = pin!(answers);
+    while let Some((addr, other)) = answers.next().await {
+        if other.is_some_and(|other| other.node_id == own.node_id && other != *own) {
+            return Some(addr);
+        }
+    }
+    None
+}
+
+/// Asks each address of this member, one after the other, which process answers there.
+fn answers_at_member_addrs(manager: &Manager) -> impl Stream<Item = Answer> + Send {
+    stream::once(member_addrs(manager)).flat_map(stream::iter).then(move |addr| async move {
+        let process = ManagerProcess::at(manager.pool(), &addr).await;
+        (addr, process)
+    })
 }
 
 /// Resolves when the leader refuses this node's session because it is a clone.
@@ -132,4 +159,46 @@ async fn member_addrs(manager: &Manager) -> Vec<String> {
         addrs.extend(manager.advertised_addr());
     }
     addrs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ADDR: &str = "10.0.0.1:2377";
+
+    fn process(node_id: &str, instance: u64) -> ManagerProcess {
+        ManagerProcess { node_id: node_id.into(), instance }
+    }
+
+    #[tokio::test]
+    async fn only_another_process_of_the_same_node_is_the_original() {
+        let own = process("a", 1);
+        for (answer, expected) in [
+            (None, None),
+            (Some(process("a", 1)), None),
+            (Some(process("b", 2)), None),
+            (Some(process("a", 2)), Some(ADDR)),
+        ] {
+            let answers = [("10.0.0.9:2377".to_owned(), None), (ADDR.to_owned(), answer)];
+
+            let found = find_original(&own, false, false, stream::iter(answers)).await;
+
+            assert_eq!(found.as_deref(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_manager_with_a_leader_and_its_address_never_takes_itself_for_a_clone() {
+        let own = process("a", 1);
+        for (has_leader, has_lost_address, is_clone) in
+            [(true, false, false), (true, true, true), (false, false, true)]
+        {
+            let answers = stream::iter([(ADDR.to_owned(), Some(process("a", 2)))]);
+
+            let found = find_original(&own, has_leader, has_lost_address, answers).await;
+
+            assert_eq!(found.is_some(), is_clone, "{has_leader} {has_lost_address}");
+        }
+    }
 }

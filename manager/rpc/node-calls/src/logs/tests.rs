@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use rand::SeedableRng as _;
 use skep_api::{Caller, caller::CallerKind};
 use skep_ca::Clock;
+use skep_objects::clones::{self, Machine};
 use skep_proto::{
     log_notice,
     swarmkit::{
@@ -182,6 +183,23 @@ async fn logs_go_from_the_nodes_that_have_tasks_of_it_to_the_client() {
         assert!(closed.close && closed.id == opened.id);
     }
     assert_eq!(running.broker.subscription_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_does_not_take_the_subscriptions_of_the_original() {
+    let running = Running::begin().await;
+    let mut original = running.listen("a").await;
+    let list = |node: &mut Node| clones::set_listed(node, &[Machine::new("192.0.2.8", "")]);
+    running.store.update(|tx| tx.modify::<Node>(&"a".parse().unwrap(), list)).await.unwrap();
+    let mut request = from("a", ListenSubscriptionsRequest {});
+    request.extensions_mut().get_mut::<Caller>().unwrap().remote_addr = "192.0.2.8:4711".into();
+    let mut clone = running.broker.listen_subscriptions(request).await.unwrap().into_inner();
+
+    let _client = running.subscribe(&["sa"], true).await;
+
+    let sent_to_clone = tokio::time::timeout(Duration::from_secs(60), clone.next()).await;
+    assert!(sent_to_clone.is_err(), "{sent_to_clone:?}");
+    assert!(!announced(&mut original).await.close);
 }
 
 #[tokio::test(start_paused = true)]

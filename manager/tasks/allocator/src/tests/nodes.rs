@@ -214,3 +214,25 @@ async fn a_network_that_fills_up_is_known_before_nodes_wait() {
     running.settle().await;
     assert_eq!((warnings(), running.status.waiting_nodes_total()), (vec![], 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_ingress_address_in_the_field_of_old_managers_is_kept_once() {
+    for is_in_both_fields in [false, true] {
+        let mut running = Running::begin().await;
+        running.put(node("node-1")).await;
+        running.settle().await;
+        running.task.abort();
+        let use_old_field = |node: &mut Node| {
+            node.attachment = node.attachments.first().cloned();
+            node.attachments.truncate(usize::from(is_in_both_fields));
+        };
+        running.change("node-1", use_old_field).await;
+
+        running.change_leader();
+        running.settle().await;
+
+        let view = running.store.view();
+        assert_eq!(of_node(&view, "node-1"), "n-ingress 10.0.0.2/24");
+        assert_eq!(view.get_text::<Node>("node-1").unwrap().attachment, None);
+    }
+}

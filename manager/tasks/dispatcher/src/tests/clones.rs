@@ -8,8 +8,8 @@ use skep_proto::{
     skep::{ResumeSessionRequest, sessions_server::Sessions as _},
     swarmkit::{
         AssignmentsRequest, HeartbeatRequest, Node, NodeDescription, SessionRequest, Task,
-        TaskState, TaskStatus, UpdateTaskStatusRequest, assignments_message::Type,
-        dispatcher_server::Dispatcher, node_status::State,
+        TaskState, TaskStatus, UpdateTaskStatusRequest, UpdateVolumeStatusRequest,
+        assignments_message::Type, dispatcher_server::Dispatcher, node_status::State,
         update_task_status_request::TaskStatusUpdate,
     },
 };
@@ -20,8 +20,8 @@ use tonic::{Code, Status};
 use super::{Messages, Running, from, from_addr, refusal, seconds, task};
 use crate::clones::{empty_session, listing::FORGET_DELAY};
 
-const ORIGINAL: &str = "192.0.2.7";
-const OTHER: &str = "192.0.2.8";
+pub(super) const ORIGINAL: &str = "192.0.2.7";
+pub(super) const OTHER: &str = "192.0.2.8";
 
 /// Opens the session of the original, which sends heartbeats until the result is dropped.
 async fn original(running: &Running) -> AbortOnDropHandle<()> {
@@ -38,7 +38,11 @@ async fn original(running: &Running) -> AbortOnDropHandle<()> {
     }))
 }
 
-async fn claim(running: &Running, ip: &str, session_id: &str) -> Result<Messages, Status> {
+pub(super) async fn claim(
+    running: &Running,
+    ip: &str,
+    session_id: &str,
+) -> Result<Messages, Status> {
     let description = Some(NodeDescription { hostname: "host-w".into(), ..Default::default() });
     let request = SessionRequest { description, session_id: session_id.into() };
     let response = running.dispatcher.session(from_addr("w", &format!("{ip}:1"), request)).await?;
@@ -86,6 +90,11 @@ async fn a_clone_gets_one_session_without_tasks_and_is_then_refused() {
         let updates = vec![TaskStatusUpdate { task_id: "t".into(), status }];
         let report = UpdateTaskStatusRequest { session_id: first.session_id.clone(), updates };
         running.dispatcher.update_task_status(from("w", report)).await.unwrap();
+
+        let session_id = first.session_id.clone();
+        let report = from("w", UpdateVolumeStatusRequest { session_id, updates: Vec::new() });
+        let answer = running.dispatcher.update_volume_status(report).await;
+        assert!(answer.is_ok(), "an error would end the session before the tasks have stopped");
 
         let end = messages.next().await.unwrap_err();
         assert_eq!(skep_proto::clones::original_in(&end), Some(ORIGINAL));
@@ -179,5 +188,21 @@ async fn a_new_leader_resumes_no_session_of_a_former_machine_or_a_clone() {
         let resumed =
             running.dispatcher.resume_session(from_addr("w", &format!("{ip}:1"), request));
         assert_eq!(resumed.await.is_ok(), is_resumed, "{ip} {id}");
+    }
+}
+
+/// Each write of the node would make an operator's update of it fail as out of sequence.
+#[tokio::test(start_paused = true)]
+async fn further_claims_of_a_listed_clone_do_not_write_the_node() {
+    for ip in [OTHER, ORIGINAL] {
+        let running = Running::with(&[("w", State::Unknown)]).await;
+        let _heartbeats = original(&running).await;
+        keep_claiming(&running, ip).await;
+        let meta = || running.store.view().get_text::<Node>("w").unwrap().meta;
+        let before = meta();
+
+        keep_claiming(&running, ip).await;
+
+        assert_eq!(meta(), before, "{ip}");
     }
 }

@@ -3,9 +3,11 @@
 
 mod assignments;
 mod clones;
+mod direct_stops;
 mod host_names;
 mod lost_nodes;
 mod missed_keys;
+mod new_addresses;
 mod plugins;
 mod reports;
 mod resumed;

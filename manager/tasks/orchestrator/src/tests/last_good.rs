@@ -362,6 +362,26 @@ async fn an_update_that_found_all_nodes_down_is_made_when_they_are_back() {
 }
 
 #[tokio::test]
+async fn a_node_that_has_missed_two_releases_does_not_start_its_old_one_again() {
+    let (mut world, id) = serving(global(), CRASHES).await;
+    for node in NODES {
+        world.set_state(node, State::Down).await;
+    }
+    world.pass(seconds(30)).await;
+    for image in ["v2", "v3"] {
+        world.update(id, |spec| set_image(spec, image)).await;
+        world.pass(seconds(60)).await;
+    }
+
+    world.set_state("n1", State::Ready).await;
+
+    while world.turn().await {
+        assert!(world.wanted(id).iter().all(|task| image(task) == "v3"));
+    }
+    assert_eq!(world.running_images(id), "v3");
+}
+
+#[tokio::test]
 async fn a_node_that_joins_during_a_healthy_update_never_starts_the_old_release() {
     let mut spec = global();
     spec.update.get_or_insert_default().monitor = wire_seconds(50);

@@ -1,6 +1,7 @@
 //! The orchestrator in a cluster that follows simple rules ([`world`]), with a watchdog over every
 //! commit.
 
+mod direct_stops;
 mod globals;
 mod history;
 mod jobs;

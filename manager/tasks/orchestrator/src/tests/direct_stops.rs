@@ -1,0 +1,95 @@
+//! The only task of a service is stopped by its node's daemon, which is quicker than the engine.
+
+use std::sync::Arc;
+
+use skep_objects::{labels::DRAIN_DELAY, task::is_wanted};
+use skep_proto::{
+    ids::{NodeId, ServiceId},
+    leaving::{awaits_direct_stop, has_direct_stop, is_leaving},
+    pairing::{DAEMON_LABEL, labels_mut},
+    swarmkit::{
+        GlobalService, ServiceSpec, Task, node_status::State, service_spec::Mode,
+        update_config::UpdateOrder,
+    },
+};
+
+use super::world::{Image, World, replicated, seconds, set_image, set_label, with_mode};
+
+/// Runs a service on one node. Its tasks never stop, so that their labels can be read.
+async fn serving(spec: ServiceSpec, has_daemon: bool) -> (World, ServiceId) {
+    let mut world = World::of(1).await;
+    world.hung.insert("n1".parse::<NodeId>().unwrap());
+    world.images.insert("slow".into(), Image::NeverStarts);
+    if has_daemon {
+        world
+            .change_node("n1", |node| {
+                drop(labels_mut(node).insert(DAEMON_LABEL.into(), "d".into()))
+            })
+            .await;
+    }
+    let id = world.add_service("web", spec).await;
+    world.pass(seconds(60)).await;
+    (world, id)
+}
+
+#[track_caller]
+fn stopping(world: &World, id: ServiceId) -> Arc<Task> {
+    world.tasks(id).into_iter().find(|task| !is_wanted(task)).expect("a task is told to stop")
+}
+
+#[tokio::test]
+async fn an_update_stops_a_task_directly_only_if_no_other_runs_and_its_node_has_a_daemon() {
+    let mut start_first = replicated(1);
+    start_first.update.get_or_insert_default().set_order(UpdateOrder::StartFirst);
+    for (case, spec, has_daemon, is_direct) in [
+        ("the only task", replicated(1), true, true),
+        ("no daemon", replicated(1), false, false),
+        ("two replicas", replicated(2), true, false),
+        ("global", with_mode(Mode::Global(GlobalService {})), true, false),
+        ("its successor runs", start_first, true, false),
+    ] {
+        let (mut world, id) = serving(spec, has_daemon).await;
+
+        world.update(id, |spec| set_image(spec, "v2")).await;
+        world.pass(seconds(1)).await;
+
+        assert_eq!(has_direct_stop(&stopping(&world, id)), is_direct, "{case}");
+    }
+}
+
+#[tokio::test]
+async fn a_task_on_a_node_that_is_down_is_not_stopped_directly() {
+    let (mut world, id) = serving(replicated(1), true).await;
+
+    world.set_state("n1", State::Down).await;
+    world.pass(seconds(1)).await;
+
+    assert!(!has_direct_stop(&stopping(&world, id)));
+}
+
+#[tokio::test]
+async fn a_task_that_has_not_started_is_not_stopped_directly() {
+    let mut spec = replicated(1);
+    set_image(&mut spec, "slow");
+    let (mut world, id) = serving(spec, true).await;
+
+    world.update(id, |spec| set_image(spec, "v2")).await;
+    world.pass(seconds(1)).await;
+
+    assert!(!has_direct_stop(&stopping(&world, id)));
+}
+
+#[tokio::test]
+async fn a_task_is_leaving_for_its_drain_delay_and_then_awaits_its_direct_stop() {
+    let mut spec = replicated(1);
+    set_label(&mut spec, DRAIN_DELAY, "5s");
+    let (mut world, id) = serving(spec, true).await;
+    world.update(id, |spec| set_image(spec, "v2")).await;
+
+    world.pass(seconds(4)).await;
+    assert!(is_leaving(&stopping(&world, id)));
+
+    world.pass(seconds(2)).await;
+    let task = stopping(&world, id);
+    assert!(!is_leaving(&task) && awaits_direct_stop(&task), "{:?}", task.annotations);
+}

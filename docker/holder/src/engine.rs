@@ -1,7 +1,7 @@
 //! Blocking requests to the engine. They use HTTP/1.0, so each body ends with its connection.
 
 use std::{
-    io::{self, BufRead as _, BufReader, ErrorKind, Write as _},
+    io::{self, BufRead, BufReader, ErrorKind, Write as _},
     os::unix::net::UnixStream,
     path::Path,
 };
@@ -26,20 +26,7 @@ impl Engine<'_> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
         stream.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
-
-        let (mut response, mut head) = (BufReader::new(stream), String::new());
-        while !head.ends_with("\r\n\r\n") {
-            if response.read_line(&mut head)? == 0 {
-                return Err(io::Error::other("the engine has closed the connection"));
-            }
-        }
-        let kind = match head.split(' ').nth(1).and_then(|status| status.parse().ok()) {
-            Some(..400u16) => return Ok(response),
-            Some(404) => ErrorKind::NotFound,
-            _ => ErrorKind::Other,
-        };
-        let error: Value = serde_json::from_reader(response)?;
-        Err(io::Error::new(kind, text(&error["message"])))
+        skip_head(BufReader::new(stream))
     }
 
     /// Sends a request, and parses the response.
@@ -62,7 +49,57 @@ impl Engine<'_> {
     }
 }
 
+/// Reads the head of a response, and returns its body. An error status becomes an error with the
+/// engine's message.
+fn skip_head<R: BufRead>(mut response: R) -> io::Result<R> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        if response.read_line(&mut head)? == 0 {
+            return Err(io::Error::other("the engine has closed the connection"));
+        }
+    }
+    let kind = match head.split(' ').nth(1).and_then(|status| status.parse().ok()) {
+        Some(..400u16) => return Ok(response),
+        Some(404) => ErrorKind::NotFound,
+        _ => ErrorKind::Other,
+    };
+    let error: Value = serde_json::from_reader(response)?;
+    Err(io::Error::new(kind, text(&error["message"])))
+}
+
 /// Encodes filters for a query.
 pub fn encoded(filters: &Value) -> String {
     utf8_percent_encode(&filters.to_string(), NON_ALPHANUMERIC).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc::channel, thread, time::Duration};
+
+    use super::*;
+
+    #[test]
+    fn a_response_gives_its_body_or_the_message_of_the_engine() {
+        for (status, expected) in [
+            ("200 OK", Ok(r#"{"message":"why"}"#.as_bytes())),
+            ("304 Not Modified", Ok(r#"{"message":"why"}"#.as_bytes())),
+            ("404 Not Found", Err((ErrorKind::NotFound, "why".to_owned()))),
+            ("409 Conflict", Err((ErrorKind::Other, "why".to_owned()))),
+        ] {
+            let response = format!("HTTP/1.0 {status}\r\nA: b\r\n\r\n{{\"message\":\"why\"}}");
+            let body = skip_head(response.as_bytes());
+            assert_eq!(body.map_err(|error| (error.kind(), error.to_string())), expected);
+        }
+    }
+
+    #[test]
+    fn a_request_fails_if_the_engine_stops_before_it_has_answered() {
+        for response in ["", "HTTP/1.0 200 OK\r\n"] {
+            let (sender, results) = channel();
+            thread::spawn(move || sender.send(skip_head(response.as_bytes())).is_ok());
+
+            let result = results.recv_timeout(Duration::from_secs(10)).expect("the request hangs");
+            assert_eq!(result.unwrap_err().to_string(), "the engine has closed the connection");
+        }
+    }
 }

@@ -54,24 +54,29 @@ impl Guests {
         let _ = fs::remove_file(&path);
         let listener = UnixListener::bind(path)?;
 
-        let (guests, line) = (self.clone(), format!("{container_id}\n"));
+        let (guests, container_id) = (self.clone(), container_id.to_owned());
         thread::spawn(move || {
             let mut incoming = listener.incoming().flatten().peekable();
             incoming.peek();
             prepare();
-            for mut guest in incoming {
-                let mut state = guests.state();
-                if state.dismissals > 0 {
-                    continue;
-                }
-                // An empty write fails if the guest has left.
-                state.connections.retain(|earlier| (&**earlier).write(&[]).is_ok());
-                if guest.write_all(line.as_bytes()).is_ok() {
-                    state.connections.push(guest.into());
-                }
+            for guest in incoming {
+                guests.answer(guest, &container_id);
             }
         });
         Ok(())
+    }
+
+    /// Sends the container's ID to a guest, or closes the connection if no guest may run.
+    fn answer(&self, mut guest: UnixStream, container_id: &str) {
+        let mut state = self.state();
+        if state.dismissals > 0 {
+            return;
+        }
+        // An empty write fails if the guest has left.
+        state.connections.retain(|earlier| (&**earlier).write(&[]).is_ok());
+        if guest.write_all(format!("{container_id}\n").as_bytes()).is_ok() {
+            state.connections.push(guest.into());
+        }
     }
 
     /// Makes all guests stop, and waits until their holders have closed their connections.
@@ -103,7 +108,11 @@ pub struct Lease {
 impl Lease {
     /// Returns a lease if a healthy container of this service runs on the machine.
     pub fn request(service: &str) -> Option<Lease> {
-        let connection = UnixStream::connect(sockets().join(service)).ok()?;
+        Lease::read(UnixStream::connect(sockets().join(service)).ok()?)
+    }
+
+    /// Reads the owner's answer. Returns `None` if it has refused.
+    fn read(connection: UnixStream) -> Option<Lease> {
         let mut line = String::new();
         BufReader::new(&connection).read_line(&mut line).ok()?;
         Some(Lease { owner_id: line.strip_suffix('\n')?.to_owned(), connection })
@@ -117,5 +126,55 @@ impl Lease {
             then();
         });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc::channel, time::Duration};
+
+    use super::*;
+
+    impl Guests {
+        /// Requests a lease for the container `vpn`.
+        pub fn lease(&self) -> Option<Lease> {
+            let (of_owner, of_guest) = UnixStream::pair().unwrap();
+            self.answer(of_owner, "vpn");
+            Lease::read(of_guest)
+        }
+    }
+
+    #[test]
+    fn no_guest_starts_until_each_reason_to_stop_the_guests_is_gone() {
+        let guests = Guests::default();
+        guests.dismiss();
+        guests.dismiss();
+        assert!(guests.lease().is_none());
+
+        guests.resume();
+        assert!(guests.lease().is_none(), "one reason is left");
+        assert!(!guests.has_any());
+
+        guests.resume();
+        assert_eq!(guests.lease().unwrap().owner_id, "vpn");
+        assert!(guests.has_any());
+    }
+
+    #[test]
+    fn an_owner_stops_only_after_its_guest() {
+        let (guests, (sender, steps)) = (Guests::default(), channel());
+        let (lease, of_guest) = (guests.lease().unwrap(), sender.clone());
+        lease.on_end(move || of_guest.send("the guest must stop").unwrap()).unwrap();
+        let next_step = || steps.recv_timeout(Duration::from_secs(10)).unwrap();
+
+        thread::spawn(move || {
+            guests.dismiss();
+            sender.send("the owner may stop").unwrap();
+        });
+        assert_eq!(next_step(), "the guest must stop");
+        assert!(steps.try_recv().is_err(), "the guest still has its lease");
+
+        drop(lease);
+        assert_eq!(next_step(), "the owner may stop");
     }
 }

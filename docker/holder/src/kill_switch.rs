@@ -27,6 +27,32 @@ const TUNNEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an owner may be without its tunnel after that, before it counts as unhealthy.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The state of an owner's tunnel.
+#[derive(Debug, PartialEq, Eq)]
+enum Tunnel {
+    Up,
+    /// Its widest route is missing, but the guests keep running.
+    Interrupted,
+    /// Its widest route, which had a prefix of this length, has been missing for too long.
+    Lost {
+        bits: u8,
+    },
+}
+
+impl Tunnel {
+    /// Compares the tunnel's present routes with those that it has had.
+    fn of(blocked: &BTreeSet<Prefix>, present: &BTreeSet<Prefix>, since_up: Duration) -> Tunnel {
+        // Narrower routes come and go with the peers of a mesh.
+        let Some(missing) = blocked.first().filter(|widest| !present.contains(widest)) else {
+            return Tunnel::Up;
+        };
+        if since_up < TUNNEL_TIMEOUT {
+            return Tunnel::Interrupted;
+        }
+        Tunnel::Lost { bits: missing.bits }
+    }
+}
+
 /// The kill switch of one container.
 pub struct KillSwitch {
     interfaces: Interfaces,
@@ -70,14 +96,13 @@ impl KillSwitch {
         loop {
             thread::sleep(POLL_INTERVAL);
             let present = self.block_routes()?;
-            // Narrower routes come and go with the peers of a mesh.
-            let lost = self.blocked.first().filter(|widest| !present.contains(widest));
-            if let Some(bits) = lost.map(|widest| widest.bits) {
-                if seen_at.elapsed() < TUNNEL_TIMEOUT {
-                    continue;
+            match Tunnel::of(&self.blocked, &present, seen_at.elapsed()) {
+                Tunnel::Up => {}
+                Tunnel::Interrupted => continue,
+                Tunnel::Lost { bits } => {
+                    self.let_reconnect()?;
+                    self.resume_with_tunnel(bits, on_loss)?;
                 }
-                self.let_reconnect()?;
-                self.resume_with_tunnel(bits, on_loss)?;
             }
             seen_at = Instant::now();
         }
@@ -119,5 +144,31 @@ impl KillSwitch {
             }
         }
         Ok(present)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guests_stop_only_if_the_widest_route_of_the_tunnel_stays_away() {
+        let (wide, peer) = (Prefix::v4([0; 4], 1), Prefix::v4([10, 8, 0, 2], 32));
+        let blocked = BTreeSet::from([wide.clone(), peer.clone()]);
+        for (case, present, seconds, expected) in [
+            ("all routes", blocked.clone(), 60, Tunnel::Up),
+            ("a peer has left", [wide].into(), 60, Tunnel::Up),
+            ("a quick reconnect", [].into(), 1, Tunnel::Interrupted),
+            ("no routes", [].into(), 5, Tunnel::Lost { bits: 1 }),
+            ("only a peer", [peer].into(), 60, Tunnel::Lost { bits: 1 }),
+        ] {
+            let tunnel = Tunnel::of(&blocked, &present, Duration::from_secs(seconds));
+            assert_eq!(tunnel, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_guests_of_an_owner_that_never_had_a_tunnel_keep_running() {
+        assert_eq!(Tunnel::of(&[].into(), &[].into(), Duration::MAX), Tunnel::Up);
     }
 }

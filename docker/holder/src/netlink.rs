@@ -70,3 +70,25 @@ fn take<'m>(rest: &mut &'m [u8], length: usize) -> Option<&'m [u8]> {
     *rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
     Some(entry)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attribute_is_found_behind_others_and_their_padding() {
+        let padded = [attribute(20, &[7]), vec![0; 3]].concat();
+        let attributes = [attribute(15, &[1; 4]), padded, attribute(4, &[2; 4])].concat();
+
+        assert_eq!(find(&attributes, 15), Some(&[1; 4][..]));
+        assert_eq!(find(&attributes, 20), Some(&[7][..]));
+        assert_eq!(find(&attributes, 4), Some(&[2; 4][..]));
+        assert_eq!(find(&attributes, 1), None);
+    }
+
+    #[test]
+    fn a_cut_or_empty_attribute_ends_the_search() {
+        assert_eq!(find(&attribute(4, &[2; 4])[..7], 4), None);
+        assert_eq!(find(&[0; 8], 4), None);
+    }
+}

@@ -66,7 +66,7 @@ mod tests {
         };
 
         assert!(has_own_network(&holder("default", "10.0.1.3")));
-        assert!(!has_own_network(&holder("host", "10.0.1.3")));
-        assert!(!has_own_network(&holder("default", "")));
+        assert!(Interfaces::of(&holder("host", "10.0.1.3")).unwrap().is_none());
+        assert!(Interfaces::of(&holder("default", "")).unwrap().is_none());
     }
 }

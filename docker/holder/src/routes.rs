@@ -131,6 +131,35 @@ fn rules(prefix: &Prefix) -> [Vec<u8>; 2] {
 mod tests {
     use super::*;
 
+    impl Prefix {
+        pub fn v4(address: [u8; 4], bits: u8) -> Prefix {
+            Prefix { bits, family: AF_INET, address: address.to_vec() }
+        }
+    }
+
+    #[test]
+    fn only_an_ip_route_to_one_interface_can_lead_into_a_tunnel() {
+        let (local, multicast, mpls) = (2, 5, 28);
+        let (network, everything) = (Prefix::v4([10, 8, 0, 0], 24), Prefix::everything(AF_INET6));
+        let of_mpls = Prefix { family: mpls, ..network.clone() };
+        let interface = attribute(RTA_OIF, &7_u32.to_ne_bytes());
+        let route = |prefix: &Prefix, kind| [prefix.message(51, kind), interface.clone()].concat();
+        let default_route = [&everything.message(51, RTN_UNICAST)[..12], &interface[..]].concat();
+
+        for (case, message, expected) in [
+            ("a network", route(&network, RTN_UNICAST), Some(&network)),
+            ("a default route", default_route, Some(&everything)),
+            ("the tunnel's own address", route(&network, local), None),
+            ("multicast", route(&network, multicast), None),
+            ("another protocol", route(&of_mpls, RTN_UNICAST), None),
+            ("several next hops", network.message(51, RTN_UNICAST), None),
+            ("a cut message", vec![AF_INET], None),
+        ] {
+            let parsed = parse(&message).map(|route| (route.prefix, route.table, route.interface));
+            assert_eq!(parsed, expected.map(|prefix| (prefix.clone(), 51, 7)), "{case}");
+        }
+    }
+
     #[test]
     fn the_sample_of_a_prefix_is_within_it() {
         for (address, bits, expected) in [
@@ -139,8 +168,7 @@ mod tests {
             ([10, 8, 0, 0], 20, [10, 8, 4, 1]),
             ([203, 0, 113, 8], 32, [203, 0, 113, 8]),
         ] {
-            let prefix = Prefix { bits, family: AF_INET, address: address.to_vec() };
-            assert_eq!(prefix.sample().address, expected);
+            assert_eq!(Prefix::v4(address, bits).sample().address, expected);
         }
     }
 }

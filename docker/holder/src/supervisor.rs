@@ -109,7 +109,8 @@ impl Holder {
         let mut deadline = None;
         loop {
             let lease = match self.plan["NetworkOf"].as_str() {
-                Some(owner) => match self.wait_for_owner(owner, deadline)? {
+                Some(owner) => match wait_for_owner(owner, deadline, &self.events, Lease::request)?
+                {
                     Some(lease) => Some(lease),
                     None => return Ok(0),
                 },
@@ -127,29 +128,6 @@ impl Holder {
             }
             orphans::remove(engine(), &id)?;
             deadline = Some(Instant::now() + OWNER_TIMEOUT);
-        }
-    }
-
-    /// Returns `None` if the task is stopped meanwhile.
-    fn wait_for_owner(&self, owner: &str, deadline: Option<Instant>) -> io::Result<Option<Lease>> {
-        let mut note_at = Some(Instant::now() + OWNER_NOTE_DELAY);
-        loop {
-            if let Some(lease) = Lease::request(owner) {
-                return Ok(Some(lease));
-            }
-            if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                return Err(io::Error::other(format!(
-                    "{owner}, whose network it uses, is down or has no tunnel"
-                )));
-            }
-            if note_at.take_if(|at| Instant::now() > *at).is_some() {
-                log(format_args!(
-                    "waiting for {owner} on this node; its log says if it lacks a tunnel"
-                ));
-            }
-            if let Ok(Event::Stop) = self.events.recv_timeout(OWNER_POLL_INTERVAL) {
-                return Ok(None);
-            }
         }
     }
 
@@ -294,10 +272,66 @@ impl Holder {
     }
 }
 
+/// Repeats the `request` until it gives a lease. Returns `None` if the task is stopped meanwhile.
+fn wait_for_owner(
+    owner: &str,
+    deadline: Option<Instant>,
+    events: &Receiver<Event>,
+    request: impl Fn(&str) -> Option<Lease>,
+) -> io::Result<Option<Lease>> {
+    let mut note_at = Some(Instant::now() + OWNER_NOTE_DELAY);
+    loop {
+        if let Some(lease) = request(owner) {
+            return Ok(Some(lease));
+        }
+        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            return Err(io::Error::other(format!(
+                "{owner}, whose network it uses, is down or has no tunnel"
+            )));
+        }
+        if note_at.take_if(|at| Instant::now() > *at).is_some() {
+            log(format_args!(
+                "waiting for {owner} on this node; its log says if it lacks a tunnel"
+            ));
+        }
+        if let Ok(Event::Stop) = events.recv_timeout(OWNER_POLL_INTERVAL) {
+            return Ok(None);
+        }
+    }
+}
+
 /// Returns the output of the container's last health check, as one line.
 fn last_check(id: &str) -> String {
     let container = engine().inspect(id).unwrap_or_default();
     let last = items(&container["State"]["Health"]["Log"]).last().unwrap_or(&Value::Null);
     let output = Vec::from_iter(text(&last["Output"]).split_whitespace()).join(" ");
     format!("its check has exited with code {}. {output}", last["ExitCode"]).trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guest_fails_only_if_its_owner_is_not_back_in_time() {
+        let (past, future) = (Instant::now() - OWNER_POLL_INTERVAL, Instant::now() + OWNER_TIMEOUT);
+        for (is_owner_up, deadline, expected) in [
+            (true, Some(past), "starts"),
+            (false, None, "waits until it is stopped"),
+            (false, Some(future), "waits until it is stopped"),
+            (false, Some(past), "vpn, whose network it uses, is down or has no tunnel"),
+        ] {
+            let (sender, events) = channel();
+            sender.send(Event::Resize).unwrap();
+            sender.send(Event::Stop).unwrap();
+            let request = |_: &str| if is_owner_up { Guests::default().lease() } else { None };
+
+            let outcome = match wait_for_owner("vpn", deadline, &events, request) {
+                Ok(Some(_)) => "starts".to_owned(),
+                Ok(None) => "waits until it is stopped".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            assert_eq!(outcome, expected, "{is_owner_up} {deadline:?}");
+        }
+    }
 }

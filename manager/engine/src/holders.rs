@@ -47,14 +47,15 @@ pub fn install(state_dir: &Path, socket: &Path) -> io::Result<PathBuf> {
 
 /// Looks for orphans at the start, and whenever a container has ended. A container that was created
 /// late counts too, because its holder may have been killed meanwhile. Never returns; safe to drop.
-pub async fn remove_orphans(engine: &Engine) {
+/// `run` is the machine's `/run`.
+pub async fn remove_orphans(engine: &Engine, run: &Path) {
     loop {
         if !unit::is_stopped(engine.socket()).await
             && let Ok(changes) = events(engine, &["die", "create"]).await
         {
             // One search covers all events that have arrived.
             let mut changes = pin!(changes.ready_chunks(EVENTS_MAX));
-            while pass(engine).await {
+            while pass(engine, run).await {
                 sleep(PASS_DELAY).await;
                 if changes.next().await.is_none() {
                     break;
@@ -66,15 +67,13 @@ pub async fn remove_orphans(engine: &Engine) {
 }
 
 /// Returns false if the search must be repeated.
-async fn pass(engine: &Engine) -> bool {
+async fn pass(engine: &Engine, run: &Path) -> bool {
     // Most machines never run a holder. A request would start an engine that is being stopped.
-    if !Path::new("/run").join(skep_holder::TASKS).exists()
-        || unit::is_stopped(engine.socket()).await
-    {
+    if !run.join(skep_holder::TASKS).exists() || unit::is_stopped(engine.socket()).await {
         return true;
     }
-    let socket = engine.socket().to_owned();
-    let removed = on_new_thread(move || skep_holder::remove_orphans(&socket, Path::new("/run")));
+    let (socket, run) = (engine.socket().to_owned(), run.to_owned());
+    let removed = on_new_thread(move || skep_holder::remove_orphans(&socket, &run));
     match removed.await.flatten() {
         Ok(names) => {
             for container in names {
@@ -91,9 +90,14 @@ async fn pass(engine: &Engine) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use skep_objects::holder;
 
     use super::*;
+    use crate::{
+        local_engine::{systemd::Systemd, tests::FakeEngine},
+        socket_mounts::TASK_LABEL,
+    };
 
     /// The holder depends on no other crate, so it has its own copy of these names.
     #[test]
@@ -122,5 +126,57 @@ mod tests {
         assert!(fs::read(folder.join(FILES[0])).unwrap() == PROGRAM);
         let link = fs::read_link(folder.join(FILES[1])).unwrap();
         assert_eq!(link, Path::new("/run/docker-engine.sock"));
+    }
+
+    #[tokio::test]
+    async fn only_the_container_and_the_secrets_of_a_killed_holder_are_removed() {
+        let fake = FakeEngine::by_uri(|_, uri| {
+            let real = |task: &str| {
+                let labels = json!({ TASK_LABEL: task, holder::HELD_BY_LABEL: "holder" });
+                json!({ "Id": task, "Labels": labels })
+            };
+            let mut containers = vec![real("killed"), real("alive")];
+            if uri.query().is_some_and(|query| query.contains("running")) {
+                containers.push(json!({ "Id": "holder", "Labels": { TASK_LABEL: "alive" } }));
+            }
+            containers.into()
+        });
+        let folder = |task: &str| fake.folder.path().join(skep_holder::TASKS).join(task);
+        fs::create_dir_all(folder("killed")).unwrap();
+        fs::create_dir_all(folder("alive")).unwrap();
+
+        assert!(pass(&fake.engine, fake.folder.path()).await, "the search has failed");
+
+        let mut changes = fake.requests.lock().clone();
+        changes.retain(|path| path != "/containers/json");
+        assert_eq!(
+            changes,
+            ["/containers/killed/wait", "/containers/killed/stop", "/containers/killed"]
+        );
+        assert!(!folder("killed").exists() && folder("alive").exists());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_events_are_followed_again_after_a_restart_of_the_engine_but_not_after_a_stop() {
+        for is_engine_stopped in [false, true] {
+            // Each stream of events ends at once.
+            let fake = FakeEngine::start(|_| json!({}));
+            Systemd { is_engine_stopped, ..fake.systemd() }.install();
+
+            // In one long sleep, virtual time would jump to its end while a socket is waited for.
+            let half_a_minute = async {
+                for _ in 0..300 {
+                    sleep(Duration::from_millis(100)).await;
+                }
+            };
+            tokio::select! {
+                () = remove_orphans(&fake.engine, fake.folder.path()) => {}
+                () = half_a_minute => {}
+            }
+
+            let subscriptions = fake.requests.lock().len();
+            let expected = if is_engine_stopped { 0..=0 } else { 2..=7 };
+            assert!(expected.contains(&subscriptions), "{is_engine_stopped}: {subscriptions}");
+        }
     }
 }

@@ -2,6 +2,9 @@
 //! container's execs, the images that may be removed, the volume that it names, a proxy, or the
 //! machine's reboot.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     future::pending,
     sync::Arc,

@@ -40,26 +40,32 @@ impl IpvsCheck {
 
 /// Whether the kernel has no IPVS and the engine cannot load it. False if that is unknown. Blocks.
 fn is_missing(dockerd: Dockerd) -> bool {
-    if Path::new(IPVS_TABLE).exists() {
-        return false;
-    }
     let of_engine = |file: &str| fs::read_to_string(dockerd.proc_folder().join(file)).ok();
     let kernel = Kernel {
+        has_ipvs: Path::new(IPVS_TABLE).exists(),
         modules_disabled: fs::read_to_string(MODULES_DISABLED).ok(),
         engine_status: of_engine("status"),
         engine_uid_map: of_engine("uid_map"),
     };
-    !kernel.lets_engine_load_modules() || is_module_installed() == Some(false)
+    kernel.lacks_ipvs(is_module_installed)
 }
 
-/// The content of files in `/proc`.
+/// What the files in `/proc` say.
 struct Kernel {
+    has_ipvs: bool,
     modules_disabled: Option<String>,
     engine_status: Option<String>,
     engine_uid_map: Option<String>,
 }
 
 impl Kernel {
+    fn lacks_ipvs(&self, is_module_installed: impl FnOnce() -> Option<bool>) -> bool {
+        if self.has_ipvs {
+            return false;
+        }
+        !self.lets_engine_load_modules() || is_module_installed() == Some(false)
+    }
+
     fn lets_engine_load_modules(&self) -> bool {
         if self.modules_disabled.as_deref().map(str::trim) != Some("0") {
             return false;
@@ -106,11 +112,32 @@ mod tests {
             ("a privileged container", Some("0\n"), initial, "000001fcfdfcffff", false),
         ] {
             let kernel = Kernel {
+                has_ipvs: false,
                 modules_disabled: modules_disabled.map(str::to_owned),
                 engine_status: Some(format!("Name:\tdockerd\nCapEff:\t{capabilities}\n")),
                 engine_uid_map: Some(uid_map.to_owned()),
             };
             assert_eq!(kernel.lets_engine_load_modules(), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn ipvs_is_reported_as_missing_only_if_it_is_not_loaded_and_cannot_be() {
+        for (what, has_ipvs, modules_disabled, is_installed, expected) in [
+            ("loaded before the kernel was locked", true, "1", Some(true), false),
+            ("loaded, and its file removed by an upgrade", true, "0", Some(false), false),
+            ("installed", false, "0", Some(true), false),
+            ("no modprobe", false, "0", None, false),
+            ("not installed", false, "0", Some(false), true),
+            ("a locked kernel", false, "1", Some(true), true),
+        ] {
+            let kernel = Kernel {
+                has_ipvs,
+                modules_disabled: Some(modules_disabled.to_owned()),
+                engine_status: None,
+                engine_uid_map: None,
+            };
+            assert_eq!(kernel.lacks_ipvs(|| is_installed), expected, "{what}");
         }
     }
 }

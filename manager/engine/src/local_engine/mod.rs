@@ -18,13 +18,13 @@ mod step;
 #[cfg_attr(test, path = "fake_systemd.rs")]
 pub(crate) mod systemd;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod unit;
 
 use std::{
     collections::BTreeSet,
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -104,7 +104,7 @@ pub fn start(
                 tokio::select! {
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
-                    () = holders::remove_orphans(&socket) => None,
+                    () = holders::remove_orphans(&socket, Path::new("/run")) => None,
                     () = pace.follow(&socket) => None,
                 }
             }

@@ -3,6 +3,8 @@
 
 mod targets;
 mod tcp;
+#[cfg(test)]
+mod tests;
 mod udp;
 
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::Duration};

@@ -133,3 +133,39 @@ impl Reconciliation<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use serde_json::json;
+    use skep_objects::holder::RUN_MOUNT;
+
+    use super::*;
+
+    #[test]
+    fn each_container_with_a_socket_is_looked_at_except_a_holder() {
+        let folder = tempfile::tempdir().unwrap();
+        let [engine, skep, other] = ["docker/docker.sock", "skep/docker.sock", "app/app.sock"]
+            .map(|name| folder.path().join(name));
+        for socket in [&engine, &skep, &other] {
+            fs::create_dir(socket.parent().unwrap()).unwrap();
+            fs::write(socket, "").unwrap();
+        }
+        let sockets = Sockets { engine: engine.clone(), skep: vec![skep.clone()], discovery: None };
+        let bind = |source: &Path, destination: &str| json!({ "Type": "bind", "Source": source, "Destination": destination });
+        let (socket, run) = (bind(&engine, "/socket"), Path::new("/run"));
+
+        for (case, mounts, expected) in [
+            ("the engine's socket", json!([socket]), true),
+            ("Skep's socket", json!([bind(&skep, "/socket")]), true),
+            ("the engine's folder", json!([bind(engine.parent().unwrap(), "/docker")]), true),
+            ("another socket", json!([bind(&other, "/socket")]), false),
+            ("a holder", json!([socket, bind(run, RUN_MOUNT)]), false),
+            ("another folder at a holder's path", json!([socket, bind(&other, RUN_MOUNT)]), true),
+        ] {
+            let container = serde_json::from_value(json!({ "Id": "id", "Mounts": mounts }));
+            assert_eq!(mounts_socket(&container.unwrap(), &sockets), expected, "{case}");
+        }
+    }
+}

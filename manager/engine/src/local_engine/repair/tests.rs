@@ -10,15 +10,13 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use skep_ca::{Clock, Identity, NodeKey, Role, RootCa, root::LEAF_LIFETIME_DEFAULT};
+use skep_ca::{Identity, NodeKey, Role, RootCa, root::LEAF_LIFETIME_DEFAULT};
 use skep_node::{
     address::AddressState,
-    config::Config,
     daemon::{Daemon, InitOptions},
     node::Node,
 };
 use skep_proto::ids::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use super::{Repair, Restart, files::EngineFiles};
 use crate::local_engine::{
@@ -47,24 +45,7 @@ impl Machine {
     async fn start(answer: fn(&Path) -> Value) -> Machine {
         let fake = FakeEngine::start(answer);
         fake.systemd().install();
-        let config = Config {
-            state_dir: fake.folder.path().join("state"),
-            listen: Some((Ipv4Addr::LOCALHOST, 0).into()),
-            advertise: None,
-            control: fake.folder.path().join("control"),
-            metrics: None,
-            hostname: "one".into(),
-            availability: Default::default(),
-            unlock_key_file: None,
-            force_new_cluster: false,
-            reserves_disk_space: false,
-            engine: Default::default(),
-            backups: Default::default(),
-            address: Default::default(),
-        };
-        let (daemon, actor) =
-            Daemon::start(config, Clock::system(), CancellationToken::new()).unwrap();
-        tokio::spawn(actor);
+        let daemon = fake.start_daemon();
         let node = daemon.init(InitOptions::default()).await.unwrap();
         let machine = Machine { fake, daemon, node, repair: Repair::default() };
         machine.write(STATE_FILE, br#"{"AdvertiseAddr":"127.0.0.2:2377"}"#);

@@ -87,11 +87,43 @@ fn control_files<'t>(groups: &'t str, id: &'t str) -> impl Iterator<Item = PathB
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use std::process::{Child, Command};
 
     use skep_testkit::requirements::skipped;
+    use tokio::time::timeout;
 
     use super::*;
+
+    /// A new cgroup with one process. Dropping it removes both, without the code under test.
+    struct Group {
+        folder: PathBuf,
+        process: Option<Child>,
+    }
+
+    impl Group {
+        /// Returns `None` without the right to create a cgroup.
+        fn create(mount: &Path) -> Option<Group> {
+            let folder = mount.join(format!("skep-test-{:016x}", rand::random::<u64>()));
+            fs::create_dir(&folder).ok()?;
+            let mut group = Group { folder, process: None };
+            let process = group.process.insert(Command::new("sleep").arg("60").spawn().unwrap());
+            fs::write(group.folder.join("cgroup.procs"), process.id().to_string()).unwrap();
+            Some(group)
+        }
+    }
+
+    impl Drop for Group {
+        fn drop(&mut self) {
+            // In version 1, a frozen process cannot be killed. Only one of these files exists.
+            let _ = fs::write(self.folder.join("freezer.state"), "THAWED");
+            let _ = fs::write(self.folder.join("cgroup.freeze"), "0");
+            if let Some(process) = &mut self.process {
+                let _ = process.kill();
+                let _ = process.wait();
+            }
+            let _ = fs::remove_dir(&self.folder);
+        }
+    }
 
     #[test]
     fn only_the_cgroup_with_the_id_of_the_container_is_frozen() {
@@ -121,24 +153,18 @@ mod tests {
             if !mount.join("cgroup.procs").exists() {
                 continue;
             }
-            let group = mount.join(format!("skep-test-{:016x}", rand::random::<u64>()));
-            if fs::create_dir(&group).is_err() {
-                continue;
-            }
-            let mut process = Command::new("sleep").arg("60").spawn().unwrap();
-            fs::write(group.join("cgroup.procs"), process.id().to_string()).unwrap();
+            let Some(group) = Group::create(&mount) else { continue };
+            let freezer = Freezer(group.folder.join(file));
 
-            let freezer = Freezer(group.join(file));
-            freezer.freeze().await.unwrap();
-            let was_frozen = freezer.is_frozen().unwrap();
+            let frozen = timeout(Duration::from_secs(10), freezer.freeze()).await;
+            frozen.expect("the freeze hangs").unwrap();
+            assert!(freezer.is_frozen().unwrap(), "{file}");
             freezer.thaw().unwrap();
-            let stays_frozen = freezer.is_frozen().unwrap();
+            assert!(!freezer.is_frozen().unwrap(), "{file}");
 
-            process.kill().unwrap();
-            process.wait().unwrap();
-            fs::remove_dir(&group).unwrap();
-            assert!(was_frozen && !stays_frozen, "{file}");
-            freezer.thaw().unwrap();
+            drop(group);
+            assert!(!freezer.0.exists(), "{file}");
+            freezer.thaw().expect("a container that has ended needs no thaw");
             tried += 1;
         }
         skipped((tried == 0).then(|| "skipped: needs the right to create a cgroup".to_owned()));

@@ -101,8 +101,10 @@ fn method(container: &Value, limit: Duration, now: Timestamp) -> Method {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tokio::time::timeout;
 
     use super::*;
+    use crate::local_engine::tests::FakeEngine;
 
     #[test]
     fn a_container_is_frozen_only_if_its_health_check_cannot_stop_it_meanwhile() {
@@ -123,6 +125,32 @@ mod tests {
 
             let now = ended_at + Duration::from_secs(since_check);
             assert_eq!(method(&container, Duration::from_secs(5), now), expected, "{container}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_waits_only_for_a_health_check_that_is_due_and_not_forever() {
+        // Without these ticks, virtual time would jump to the timeout of a request.
+        tokio::spawn(async {
+            loop {
+                sleep(Duration::from_millis(20)).await;
+            }
+        });
+        let fake = FakeEngine::by_uri(|_, uri| match uri.path() {
+            "/containers/due/json" => json!({
+                "State": { "Health": { "Status": "healthy" } },
+                "Config": { "Healthcheck": { "Retries": 1 } },
+            }),
+            _ => json!({}),
+        });
+
+        let limit = Duration::from_secs(1);
+        for (id, expected) in [("unchecked", Duration::ZERO), ("due", limit + CHECK_TIMEOUT)] {
+            let (ids, began) = ([id.to_owned()], Instant::now());
+            let chosen = timeout(Duration::from_secs(30), choose(&fake.engine, &ids, limit)).await;
+
+            assert_eq!(chosen.expect("it still waits")[0].freezer, None, "the engine pauses it");
+            assert_eq!(began.elapsed().as_secs(), expected.as_secs(), "{id}");
         }
     }
 }

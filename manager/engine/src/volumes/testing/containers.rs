@@ -1,5 +1,6 @@
 //! An engine that also creates containers, and runs commands in them. No process is started: a
-//! command fails if it has the word `fail`, and takes ten minutes if it has the word `slow`.
+//! command fails if it has the word `fail`, and takes ten minutes if it has the word `slow`. Of a
+//! script, only the last line counts.
 
 use std::{
     collections::BTreeMap,
@@ -18,10 +19,14 @@ use http::{
     StatusCode,
     header::{CONNECTION, UPGRADE},
 };
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skep_engine_api::server::engine::Engine;
-use tokio::time::sleep;
+use tokio::{
+    io::AsyncWriteExt as _,
+    time::{advance, sleep},
+};
 
 /// The simulated behaviour of a container's main process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +39,23 @@ pub enum Program {
     RunsOutOfMemory,
 }
 
+/// The simulated result of a command.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Reply {
+    pub code: i64,
+    pub output: &'static str,
+    /// How far virtual time jumps while the command runs.
+    pub duration: Option<Duration>,
+}
+
 #[derive(Clone)]
 pub struct Containers {
     /// The configuration of each container, by its name.
     pub all: Arc<Mutex<BTreeMap<String, Value>>>,
     /// Each command, and its exit code.
     pub commands: Arc<Mutex<Vec<(String, i64)>>>,
+    /// The replies to commands, by their first word.
+    pub replies: Arc<Mutex<BTreeMap<&'static str, Reply>>>,
     pub resumed: Arc<Mutex<Vec<String>>>,
     program: Arc<dyn Fn(&Value) -> Program + Send + Sync>,
 }
@@ -50,6 +66,7 @@ impl Containers {
         Containers {
             all: Arc::default(),
             commands: Arc::default(),
+            replies: Arc::default(),
             resumed: Arc::default(),
             program: Arc::new(program),
         }
@@ -72,6 +89,11 @@ impl Containers {
             .route("/exec/{id}/start", post(start_command))
             .route("/exec/{id}/json", get(inspect_command));
         super::serve(root, router.with_state(self.clone()))
+    }
+
+    fn reply_to(&self, command: &str) -> Reply {
+        let given = self.replies.lock().get(command.split(' ').next().unwrap()).copied();
+        given.unwrap_or(Reply { code: command.contains("fail").into(), ..Reply::default() })
     }
 
     fn program_of(&self, name: &str) -> Program {
@@ -128,8 +150,9 @@ async fn create_command(
     let words = options["Cmd"].as_array().unwrap();
     // A shell has the script after its own name.
     let command = words.get(4).unwrap_or(&words[0]).as_str().unwrap();
+    let command = command.lines().last().unwrap_or_default();
     let code = match containers.program_of(&name) {
-        Program::Works | Program::ExitsAfterCommand => command.contains("fail").into(),
+        Program::Works | Program::ExitsAfterCommand => containers.reply_to(command).code,
         Program::Hangs => 1,
         Program::Exits | Program::RunsOutOfMemory => return Err(StatusCode::CONFLICT),
     };
@@ -143,13 +166,22 @@ async fn start_command(
     Name(id): Name<usize>,
     request: Request,
 ) -> impl IntoResponse {
-    let is_slow = containers.commands.lock()[id].0.contains("slow");
+    let command = containers.commands.lock()[id].0.clone();
+    let reply = containers.reply_to(&command);
     let (mut parts, body) = request.into_parts();
     axum::body::to_bytes(body, usize::MAX).await.unwrap();
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>().unwrap();
     tokio::spawn(async move {
-        let _output = upgrade.await;
-        if is_slow {
+        let Ok(mut output) = upgrade.await.map(TokioIo::new) else { return };
+        if !reply.output.is_empty() {
+            let (stdout, length) = ([1, 0, 0, 0], (reply.output.len() as u32).to_be_bytes());
+            let frame = [&stdout[..], &length, reply.output.as_bytes()].concat();
+            output.write_all(&frame).await.unwrap();
+        }
+        if let Some(duration) = reply.duration {
+            advance(duration).await;
+        }
+        if command.contains("slow") {
             sleep(Duration::from_secs(600)).await;
         }
     });

@@ -1,5 +1,7 @@
 //! Drills on backups that are restored already, in virtual time.
 
+mod databases;
+
 use serde_json::json;
 use skep_proto::{
     skep::DrillOptions,
@@ -98,9 +100,13 @@ impl Node {
     }
 
     async fn drill(&self, command: &DrillCommand) -> String {
+        self.drill_on("rows", command).await
+    }
+
+    async fn drill_on(&self, content: &str, command: &DrillCommand) -> String {
         let folder = self.root.path();
         let dump = (!command.backups.is_empty()).then(|| folder.join("dump"));
-        fs::write(folder.join("dump"), "rows").unwrap();
+        fs::write(folder.join("dump"), content).unwrap();
         let restored = Restored { data: [(VOLUME.into(), folder.into())].into(), dump };
         let outcome = async {
             let checks = self.volumes.checks(command).await?;

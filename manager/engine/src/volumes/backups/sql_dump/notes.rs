@@ -117,4 +117,18 @@ mod tests {
         assert_eq!(file.lines[..5], lines[..5]);
         assert_eq!(file.lines[5], "#  removed = on");
     }
+
+    #[test]
+    fn files_other_than_settings_are_restored_unchanged() {
+        for (name, expected) in [
+            ("postgresql.auto.conf", "# MIIEvQ"),
+            ("conf.d/tuning.conf", "# MIIEvQ"),
+            ("conf.d/notes.txt", "MIIEvQ"),
+            ("server.key", "MIIEvQ"),
+        ] {
+            let mut file = SavedFile { name: name.into(), lines: vec!["MIIEvQ".into()] };
+            file.disable_unknown_settings(&["port"]);
+            assert_eq!(file.lines, [expected], "{name}");
+        }
+    }
 }

@@ -12,11 +12,12 @@ use skep_proto::swarmkit::{Config, Network, Secret};
 
 /// Fetches the names and IDs of the swarm's networks, secrets and configs.
 pub async fn directory(connection: &Connection) -> Result<Directory, Failure> {
-    Ok(Directory {
-        networks: listed::<Network>(connection).await?,
-        secrets: listed::<Secret>(connection).await?,
-        configs: listed::<Config>(connection).await?,
-    })
+    let (networks, secrets, configs) = tokio::try_join!(
+        listed::<Network>(connection),
+        listed::<Secret>(connection),
+        listed::<Config>(connection),
+    )?;
+    Ok(Directory { networks, secrets, configs })
 }
 
 /// Maps the names of objects to their IDs.

@@ -57,5 +57,5 @@ pub async fn show(
     if user.is_some_and(|user| user.may(Permission::Operate, stack)) {
         return session.output.line("The managers check and place a dry run only for deployers.");
     }
-    plan::show(session, service, spec, change).await.map(drop)
+    plan::show(session, service, spec, change).await
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use skep_ctl_base::{
+    connect::Connection,
     errors::{Failure, one_line},
     output::{Column, column},
     session::Session,
@@ -24,31 +25,49 @@ const COLUMNS: &[Column] = &[
 /// Maximum number of tasks that are listed. The counts still cover all tasks.
 const TASKS_SHOWN: usize = 100;
 
-/// Prints what would become of the tasks if `spec` took effect. Says whether the daemon can tell.
+/// Prints what would become of the tasks if `spec` took effect.
 pub async fn show(
     session: &mut Session,
     service: Option<&Service>,
     spec: &ServiceSpec,
     change: SpecChange,
-) -> Result<bool, Failure> {
-    let request = session.connection.request(PlanRequest {
+) -> Result<(), Failure> {
+    let plan = predict(&session.connection, service, spec, change).await?;
+    print(session, spec.annotations.as_ref().map_or("", |a| &a.name), plan.as_ref())
+}
+
+/// Asks the leader for the plan of the tasks. Returns `None` if a stock manager leads.
+pub async fn predict(
+    connection: &Connection,
+    service: Option<&Service>,
+    spec: &ServiceSpec,
+    change: SpecChange,
+) -> Result<Option<PlanResponse>, Failure> {
+    let request = connection.request(PlanRequest {
         service_id: service.map(|s| s.id.clone()).unwrap_or_default(),
         spec: Some(spec.clone()),
         service_version: service.and_then(|s| s.meta).and_then(|m| m.version),
         change: change.into(),
     });
-    let plan = match session.connection.scheduling().plan(request).await {
-        Ok(reply) => reply.into_inner(),
-        // A stock manager leads.
-        Err(status) if status.code() == Code::Unimplemented => {
-            eprintln!("Task placement is not supported by this daemon.");
-            return Ok(false);
-        }
-        Err(status) => return Err(Failure::call("plan the tasks")(status)),
+    match connection.scheduling().plan(request).await {
+        Ok(reply) => Ok(Some(reply.into_inner())),
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        Err(status) => Err(Failure::call("plan the tasks")(status)),
+    }
+}
+
+/// Prints the result of [`predict`] for the service with this name.
+pub fn print(
+    session: &mut Session,
+    name: &str,
+    plan: Option<&PlanResponse>,
+) -> Result<(), Failure> {
+    let Some(plan) = plan else {
+        eprintln!("Task placement is not supported by this daemon.");
+        return Ok(());
     };
-    let name = spec.annotations.as_ref().map_or("", |a| &a.name);
     session.output.line("")?;
-    summary(&plan).iter().try_for_each(|line| session.output.line(line))?;
+    summary(plan).iter().try_for_each(|line| session.output.line(line))?;
     let moving = |task: &&PlannedTask| task.action() != PlannedAction::Keep;
     let rows: Vec<Value> =
         plan.tasks.iter().filter(moving).take(TASKS_SHOWN).map(|task| row(name, task)).collect();
@@ -56,7 +75,7 @@ pub async fn show(
         session.output.line("")?;
         session.output.table(COLUMNS, &rows)?;
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Summarizes the plan in a few lines.

@@ -91,16 +91,20 @@ impl ComposeOptions {
     ) -> Result<Context, Failure> {
         let connection = &session.connection;
         warn_of_files(project.files());
-        warn_of_engine(connection).await;
-        let running = running(connection, project.name()).await?;
-        let volumes = volumes::list(connection, project.name()).await?;
+        let ((), running, volumes, networks, origin) = tokio::join!(
+            warn_of_engine(connection),
+            running(connection, project.name()),
+            volumes::list(connection, project.name()),
+            Network::list(connection, Selection::default()),
+            checkout::origin(connection),
+        );
+        let (running, volumes) = (running?, volumes?);
         let is_new = self.adoption.is_none() && running.is_empty() && volumes.names.is_empty();
         if is_new && self.folder_id.is_some() {
             other_stacks::warn_of_same_services(connection, project).await?;
         }
         let host_names = host_names::of_tasks(connection, project.name(), &running).await?;
 
-        let networks = Network::list(connection, Selection::default()).await;
         let networks = networks.map_err(Failure::call("list networks"))?;
         let internal = networks.iter().filter(|it| it.spec.as_ref().is_some_and(|it| it.internal));
         let mut context = Context {
@@ -113,10 +117,7 @@ impl ComposeOptions {
             kept: self.keep.clone(),
             replaced: self.replace.clone(),
             renamed: self.renamed.clone(),
-            checkout: Checkout {
-                origin: checkout::origin(connection).await,
-                ..self.checkout.clone().unwrap_or_default()
-            },
+            checkout: Checkout { origin, ..self.checkout.clone().unwrap_or_default() },
             may_overwrite: self.overwrites || question::can_be_accepted(),
             volumes: volumes.names.into_iter().collect(),
             removed_volumes: volumes.kept_names.into_iter().collect(),

@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use skep_ctl_base::{
+    concurrent::try_concurrently,
     connect::Connection,
     console::was_interrupted,
     errors::{Failure, one_line},
@@ -18,7 +20,10 @@ use skep_ctl_base::{
     wait::{Messages, Progress, Stop, Wait},
 };
 use skep_ctl_operations::{dry_run::DryRun, payloads, task};
-use skep_deployer::{history::is_copy, payload::Kind};
+use skep_deployer::{
+    history::is_copy,
+    payload::{Kind, StoredPayload},
+};
 use skep_docker_json::words;
 use skep_input::duration::duration;
 use skep_proto::{
@@ -114,11 +119,13 @@ impl Removal {
             check_permission(connection, stack).await?;
             deployments::cancel(connection, stack).await?
         };
-        let services = services(connection, stack).await?;
-        let mut payloads = payloads::list(connection, Kind::Secret, of_stack(stack)).await?;
-        payloads.extend(payloads::list(connection, Kind::Config, of_stack(stack)).await?);
-        let networks = Network::list(connection, of_stack(stack)).await;
-        let networks = networks.map_err(Failure::call("list networks"))?;
+        let (services, mut payloads, configs, networks) = tokio::try_join!(
+            services(connection, stack),
+            payloads::list(connection, Kind::Secret, of_stack(stack)),
+            payloads::list(connection, Kind::Config, of_stack(stack)),
+            Network::list(connection, of_stack(stack)).map_err(Failure::call("list networks")),
+        )?;
+        payloads.extend(configs);
         if services.is_empty() && payloads.is_empty() && networks.is_empty() && cancelled.is_empty()
         {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
@@ -155,32 +162,31 @@ impl Removal {
         }
         for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;
-            let remove = async || {
-                ignore_missing(Service::remove(connection, &service.id, false).await)
-                    .map_err(Failure::call(format!("remove service {}", service.name())))
-            };
-            Wait::new(None, false).retry(remove).await?;
         }
+        try_concurrently(services.iter().map(|service| remove_service(connection, service)))
+            .await?;
         let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
         if !self.is_detached && !ids.is_empty() {
             self.wait_for_tasks(connection, stack, ids).await?;
         }
+
         // The history goes last.
-        payloads.sort_by_key(|stored| is_copy(&stored.payload));
-        let has_many =
-            payloads.iter().filter(|stored| !is_copy(&stored.payload)).count() > PAYLOAD_LINES_MAX;
-        if has_many {
+        let (history, used): (Vec<_>, Vec<_>) =
+            payloads.iter().partition(|stored| is_copy(&stored.payload));
+        if used.len() > PAYLOAD_LINES_MAX {
             output.line(format!("Removing {} configs and secrets", payloads.len()))?;
-        }
-        for stored in &payloads {
-            let noun = stored.payload.kind.noun();
-            let name = one_line(&stored.payload.name);
-            if !has_many {
+        } else {
+            for stored in used.iter().chain(&history) {
+                let (noun, name) = (stored.payload.kind.noun(), one_line(&stored.payload.name));
                 output.line(format!("Removing {noun} {name}"))?;
             }
-            let remove = async || payloads::remove(connection, stored).await;
-            when_released(stack, &format!("remove {noun} {name}"), remove).await?;
         }
+        for group in [used, history] {
+            let removals =
+                group.into_iter().map(|stored| remove_payload(connection, stack, stored));
+            try_concurrently(removals).await?;
+        }
+
         for network in &networks {
             let name = one_line(network.name());
             output.line(format!("Removing network {name}"))?;
@@ -219,6 +225,23 @@ impl Removal {
         let timed_out = format!("{count} tasks of stack {stack} did not stop");
         stopped.map_err(|stop| unfinished(stop, stack, timed_out))
     }
+}
+
+async fn remove_service(connection: &Connection, service: &Service) -> Result<(), Failure> {
+    let remove = async || {
+        ignore_missing(Service::remove(connection, &service.id, false).await)
+            .map_err(Failure::call(format!("remove service {}", service.name())))
+    };
+    Wait::new(None, false).retry(remove).await
+}
+
+async fn remove_payload(
+    connection: &Connection,
+    stack: &str,
+    stored: &StoredPayload,
+) -> Result<(), Failure> {
+    let doing = format!("remove {} {}", stored.payload.kind.noun(), one_line(&stored.payload.name));
+    when_released(stack, &doing, async || payloads::remove(connection, stored).await).await
 }
 
 fn unfinished(stop: Stop, stack: &str, timed_out: String) -> Failure {

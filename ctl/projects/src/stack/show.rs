@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use serde_json::{Value, json};
 use skep_ctl_base::{
+    concurrent::concurrently,
+    connect::Connection,
     errors::{Failure, one_line},
     objects::Stored as _,
     session::Session,
@@ -25,7 +27,7 @@ use skep_objects::host_paths::removal_option;
 use skep_proto::{
     skep::{
         ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,
-        PayloadSummary, ServiceChange, SpecChange, deployment_request::Source,
+        PayloadSummary, PlanResponse, ServiceChange, SpecChange, deployment_request::Source,
     },
     swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
@@ -108,22 +110,32 @@ pub async fn dry_run(
     let live: HashMap<&str, &Service> =
         live.iter().map(|service| (service.name(), service)).collect();
     let kind = skep_deployer::spec_change(&plan);
+    let predictions = changed.iter().take(PREDICTED_MAX).map(|change| {
+        let live = live.get(change.name.as_str()).copied();
+        predict_tasks(&session.connection, &directory, live, change, kind)
+    });
+    let mut predictions = concurrently(predictions).await.into_iter();
+
     let mut has_placement = true;
-    for (index, change) in changed.into_iter().enumerate() {
-        if index == PREDICTED_MAX && has_placement {
+    for change in changed {
+        let prediction = predictions.next().filter(|_| has_placement);
+        if prediction.is_none() && std::mem::take(&mut has_placement) {
             eprintln!(
                 "Tasks are predicted only for the first {PREDICTED_MAX} services that change."
             );
-            has_placement = false;
         }
         show_service(session, change, &mut hide)?;
-        if has_placement {
-            let live = live.get(change.name.as_str()).copied();
-            has_placement = match show_tasks(session, &directory, live, change, kind).await {
-                // An operator may see what a rollback changes, but not plan other specs.
-                Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => false,
-                shown => shown?,
-            };
+        match prediction.transpose()? {
+            None | Some(Prediction::NotForThisService) => {}
+            Some(Prediction::Tasks(tasks)) => {
+                plan::print(session, &change.name, Some(&tasks))?;
+                session.output.line("")?;
+            }
+            Some(Prediction::Unsupported) => {
+                plan::print(session, &change.name, None)?;
+                has_placement = false;
+            }
+            Some(Prediction::Denied) => has_placement = false,
         }
     }
     if has_hidden {
@@ -242,25 +254,36 @@ fn show_service(
     Ok(())
 }
 
-/// Prints where the tasks of a service would go. Returns whether the daemon can tell.
-async fn show_tasks(
-    session: &mut Session,
+/// Where the tasks of a service would go, or why that is not known.
+enum Prediction {
+    Tasks(PlanResponse),
+    NotForThisService,
+    /// A stock manager leads.
+    Unsupported,
+    /// An operator may see what a rollback changes, but not plan other specs.
+    Denied,
+}
+
+async fn predict_tasks(
+    connection: &Connection,
     directory: &Directory,
     live: Option<&Service>,
     change: &ServiceChange,
     kind: SpecChange,
-) -> Result<bool, Failure> {
+) -> Result<Prediction, Failure> {
     let Some(spec) = change.new.as_ref().filter(|_| change.action() != ChangeAction::Replace)
     else {
-        return Ok(true);
+        return Ok(Prediction::NotForThisService);
     };
     let spec = by_id(&without_missing(spec, directory), directory)?;
-    match plan::show(session, live, &spec, kind).await {
-        Ok(true) => session.output.line("").map(|()| true),
-        Ok(false) => Ok(false),
+    match plan::predict(connection, live, &spec, kind).await {
+        Ok(tasks) => Ok(tasks.map_or(Prediction::Unsupported, Prediction::Tasks)),
         // The plan is valid as a whole; alone, this service may need a port that another one still
         // has.
-        Err(failure) if failure.code() == Some(Code::InvalidArgument) => Ok(true),
+        Err(failure) if failure.code() == Some(Code::InvalidArgument) => {
+            Ok(Prediction::NotForThisService)
+        }
+        Err(failure) if failure.code() == Some(Code::PermissionDenied) => Ok(Prediction::Denied),
         Err(failure) => Err(failure),
     }
 }

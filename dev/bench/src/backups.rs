@@ -106,6 +106,12 @@ impl Backups {
             let began = Instant::now();
             daemons.extend(pair[1].restore(method, &skepd)?);
             println!("  from a lost machine to an answer: {:.1} s", began.elapsed().as_secs_f64());
+
+            // A restore watches the new task for some seconds, and refuses a backup meanwhile.
+            if method != Method::ByHand {
+                let back_up = || pair[1].machine.sh("skep backup run --quiet data");
+                until_blocking("the end of the restore", START_TIMEOUT, back_up)?;
+            }
         }
         Ok(())
     }

@@ -8,5 +8,6 @@ mod matrix;
 mod open_calls;
 mod providers;
 mod revocation;
+mod shared_answers;
 mod streams;
 mod world;

@@ -1,10 +1,12 @@
 //! Pushes and pulls, and their refusals.
 
+use std::time::Duration;
+
 use futures::{StreamExt as _, stream};
 use skep_proto::skep::{
     PullBlobRequest, PutSwarmImageRequest, SwarmImage, image_files_server::ImageFiles as _,
 };
-use skep_testkit::small_disk::SmallDisk;
+use skep_testkit::{small_disk::SmallDisk, wait::until_blocking};
 use tonic::{Code, Request};
 
 use super::world::{World, messages};
@@ -97,6 +99,10 @@ async fn images_leave_room_for_the_raft_log() {
     };
     let refused = upload(240).await.unwrap_err().to_string();
     assert!(refused.contains("images leave"), "{refused}");
+
+    // A process that another test is starting may still have the removed file open.
+    let has_room = || crate::room::check(manager.files(), None);
+    until_blocking("the room of the refused upload", Duration::from_secs(30), has_room).unwrap();
     upload(100).await.unwrap();
 }
 

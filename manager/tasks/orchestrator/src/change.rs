@@ -37,8 +37,7 @@ pub(super) fn make(
             Change::Desire(id, state) => {
                 let stopped = tx.get::<Task>(&id).filter(|_| state > TaskState::Complete);
                 let leaving = stopped.and_then(|task| leaving::label_for(tx, task));
-                let replaced = stopped.filter(|_| state == TaskState::Shutdown);
-                let direct = replaced.and_then(|task| leaving::direct_stop_label(tx, task));
+                let direct = stopped.and_then(|task| leaving::direct_stop_label(tx, task));
                 drop(tx.modify::<Task>(&id, |task| {
                     task.desired_state = state.into();
                     for (label, value) in leaving.into_iter().chain(direct) {

@@ -44,7 +44,7 @@ pub(super) fn direct_stop_label(tables: &Tables, task: &Task) -> Option<(String,
         && is_running(task)
         && node.is_ready()
         && label(node, DAEMON_LABEL).is_some()
-        && service.spec.as_ref().and_then(replicas) == Some(1)
+        && service.spec.as_ref().and_then(replicas).is_some_and(|count| count <= 1)
         && !tasks_of(tables, service).any(|other| other.id != task.id && is_running(other));
     is_direct.then(|| (DIRECT_STOP_LABEL.to_owned(), "true".to_owned()))
 }

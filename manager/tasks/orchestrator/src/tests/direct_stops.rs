@@ -58,6 +58,18 @@ async fn an_update_stops_a_task_directly_only_if_no_other_runs_and_its_node_has_
 }
 
 #[tokio::test]
+async fn scaling_down_stops_a_task_directly_only_if_it_was_the_only_one() {
+    for (before, after, is_direct) in [(1, 0, true), (2, 1, false), (2, 0, false)] {
+        let (mut world, id) = serving(replicated(before), true).await;
+
+        world.update(id, |spec| spec.mode = replicated(after).mode).await;
+        world.pass(seconds(1)).await;
+
+        assert_eq!(has_direct_stop(&stopping(&world, id)), is_direct, "{before} to {after}");
+    }
+}
+
+#[tokio::test]
 async fn a_task_on_a_node_that_is_down_is_not_stopped_directly() {
     let (mut world, id) = serving(replicated(1), true).await;
 

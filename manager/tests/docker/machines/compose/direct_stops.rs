@@ -42,6 +42,19 @@ async fn the_task_keeps_its_name_gets_one_signal_and_has_not_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_project_is_stopped_in_the_same_way_and_starts_again() {
+    let Some(home) = Home::start().await else { return };
+    home.save(DATABASE);
+    home.sh("skep up --quiet");
+
+    home.sh("skep stop --quiet");
+    assert_eq!(home.sh(LOG), "start signal named end");
+
+    home.sh("skep start --quiet");
+    assert_eq!(home.sh(LOG), "start signal named end start");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_task_that_ignores_its_signal_is_killed_after_its_grace_period() {
     let Some(home) = Home::start().await else { return };
     home.save("\n  db: {<<: *all, stop_signal: TERM, stop_grace_period: 1s}");

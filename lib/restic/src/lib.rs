@@ -27,6 +27,7 @@ mod tests;
 use std::{path::PathBuf, sync::Arc};
 
 use skep_proto::skep::ResticAccess;
+use tokio_util::task::TaskTracker;
 
 pub use self::{
     access::{shown_url, validate},
@@ -41,17 +42,26 @@ pub use self::{
 pub struct Restic {
     access: Arc<ResticAccess>,
     cache: Option<PathBuf>,
+    /// Has a token for each process that has not exited.
+    processes: TaskTracker,
 }
 
 impl Restic {
     /// Creates a client without a cache, so every command downloads the metadata that it needs.
     pub fn new(access: ResticAccess) -> Restic {
-        Restic { access: Arc::new(access), cache: None }
+        Restic { access: Arc::new(access), cache: None, processes: TaskTracker::new() }
     }
 
     /// Lets restic keep encrypted metadata in this folder, which it creates.
     pub fn with_cache(self, folder: PathBuf) -> Restic {
         // Some commands have another working directory.
         Restic { cache: std::path::absolute(folder).ok(), ..self }
+    }
+
+    /// Waits until the processes of this client and its clones have exited. One whose future was
+    /// dropped may still write for a moment.
+    pub async fn wait_for_exit(&self) {
+        self.processes.close();
+        self.processes.wait().await;
     }
 }

@@ -9,7 +9,7 @@ use futures::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{io::AsyncWriteExt as _, process::Child, runtime::Handle, time::timeout};
-use tokio_util::io::ReaderStream;
+use tokio_util::{io::ReaderStream, task::task_tracker::TaskTrackerToken};
 
 use crate::{
     Restic, ResticError,
@@ -45,6 +45,7 @@ struct Running {
     /// Polling it also writes the input.
     output: BoxStream<'static, io::Result<Output>>,
     _files: PrivateFiles,
+    _token: TaskTrackerToken,
 }
 
 impl Process {
@@ -67,7 +68,12 @@ impl Process {
         let output = output.ok_or_else(|| cannot_start("it has no pipes"))?;
         let live_folder = call.folder.clone().filter(|_| call.files_may_vanish);
         Ok(Process {
-            running: Some(Running { child, output, _files: files }),
+            running: Some(Running {
+                child,
+                output,
+                _files: files,
+                _token: restic.processes.token(),
+            }),
             stderr: Lines::default(),
             messages: Messages::new(restic.access.clone(), live_folder),
         })
@@ -185,6 +191,21 @@ mod tests {
             process.messages.add(r#"{"message_type":"error","error":{},"item":"a"}"#).unwrap();
             assert_eq!(process.read().await.is_ok(), files_may_vanish);
         }
+    }
+
+    #[tokio::test]
+    async fn the_wait_for_an_interrupted_restic_ends_only_when_it_has_exited() {
+        let root = tempfile::tempdir().unwrap();
+        let Some(access) = skep_testkit::restic::repository(root.path()) else { return };
+        let (restic, call) = (Restic::new(access), Call::new(&["list", "index"], Duration::MAX));
+        let process = Process::start(&restic, &call).unwrap();
+        let id = process.running.as_ref().and_then(|running| running.child.id()).unwrap();
+
+        drop(process);
+        restic.wait_for_exit().await;
+
+        let pid = Pid::from_raw(id.cast_signed()).unwrap();
+        assert!(rustix::process::test_kill_process(pid).is_err(), "it still exists");
     }
 
     #[test]

@@ -50,6 +50,7 @@ impl Volumes {
         };
         // The disk must have room again before the protection ends.
         if restored.is_err() && protection.is_some() {
+            restic.wait_for_exit().await;
             remove_entries(&path).await;
         }
         drop(protection);

@@ -9,6 +9,8 @@ services:
   vpn:
     <<: *all
     devices: [/dev/net/tun]
+    # It makes no tunnel, and without a check the guest would wait for one.
+    healthcheck: {test: [CMD, 'true'], interval: 10s, timeout: 2m}
     ports: ['127.0.0.1:8080:80']
     command: [sh, -c, 'trap "echo vpn >> /srv/stops; exit" TERM; sleep 9999 & wait']
   guest:

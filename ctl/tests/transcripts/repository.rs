@@ -117,8 +117,8 @@ fn all_volumes_are_restored_only_after_a_yes() {
     assert!(printed.contains("5f0c2a91") && printed.ends_with("add --yes\nexit 1\n"), "{printed}");
 
     answer(&daemon, "RestoreBackups", plan());
-    answer(&daemon, "RestoreBackups", plan());
     let printed = daemon.skep(&["volume", "restore", "--all", "--yes", "--detach"]);
+    assert!(printed.contains("5f0c2a91"), "{printed}");
     assert!(printed.ends_with("Started the restore of db\n"), "{printed}");
 
     let warnings = vec!["db cannot be restored: no node is ready".to_owned()];

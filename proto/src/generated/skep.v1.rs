@@ -3080,6 +3080,9 @@ pub struct ResticCommand {
     /// For DRILL.
     #[prost(message, optional, tag = "9")]
     pub drill: ::core::option::Option<DrillCommand>,
+    /// For FETCH: the size of the snapshot's files when they were saved, or 0 if it is unknown.
+    #[prost(uint64, tag = "10")]
+    pub size_bytes: u64,
 }
 /// Starts a container on restored backups.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -101,7 +101,7 @@ impl Restore {
         let stored = objects.as_ref().ok().and_then(stored_repository);
         let listed = loaded.listed.take().filter(|_| self.rehearse);
         let mut data = None;
-        let old_machines = if let Some((catalog, state)) = listed {
+        let mut old_machines = if let Some((catalog, state)) = listed {
             data = Some(rehearsal::data(&objects?, catalog, &state)?);
             None
         } else if self.new_machines {
@@ -140,19 +140,26 @@ impl Restore {
                 .line(format!("Workers would look for a manager at {}.", addresses(&facts)))?;
             return data.map_or(Ok(()), |data| rehearsal::report(&mut session.output, &data));
         }
-        let reply = session.connection.restore().restore_backup(request).await;
-        let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();
-        session.output.line(format!("Restored {}.", summary(&facts)))?;
-        warn_about_users(&session.connection).await;
 
-        let Some(mut old_machines) = old_machines else {
-            update_repository(&session.connection, if_outdated(access, stored).await).await;
-            return print_next_steps(&mut session, &facts, &restored.node_id).await;
+        let restore = async {
+            let reply = session.connection.restore().restore_backup(request).await;
+            let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();
+            session.output.line(format!("Restored {}.", summary(&facts)))?;
+            warn_about_users(&session.connection).await;
+            let removed = match &mut old_machines {
+                Some(old_machines) => old_machines.remove(&mut session).await,
+                None => Ok(()),
+            };
+            Ok::<_, Failure>((restored.node_id, removed))
+        };
+        let (restored, access) = futures::join!(restore, if_outdated(access, stored));
+        let (node_id, removed) = restored?;
+        update_repository(&session.connection, access).await;
+
+        let Some(old_machines) = old_machines else {
+            return print_next_steps(&mut session, &facts, &node_id).await;
         };
         // The operator needs the next steps also if some nodes are left.
-        let (removed, access) =
-            futures::join!(old_machines.remove(&mut session), if_outdated(access, stored));
-        update_repository(&session.connection, access).await;
         if facts.locked {
             session.output.line(LOCKED)?;
         }

@@ -80,7 +80,8 @@ impl Runner {
                 self.load(&volume.name, &backup).await?;
                 continue;
             }
-            let fetch = ResticCommand { snapshot_id: backup.id, ..Default::default() };
+            let (snapshot_id, size_bytes) = (backup.id, backup.size_bytes);
+            let fetch = ResticCommand { snapshot_id, size_bytes, ..Default::default() };
             let fetch = self.command(Action::Fetch, &volume.name, fetch).await?;
             self.transfer(fetch).await?;
         }

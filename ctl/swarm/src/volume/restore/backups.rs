@@ -55,7 +55,8 @@ pub async fn restore(session: &mut Session, options: &Restore) -> Result<(), Fai
 
 /// Shows the volumes that lack their data or their node, asks, and restores them.
 pub async fn restore_all(session: &mut Session, options: &Restore) -> Result<(), Failure> {
-    let plan = send(&session.connection, options, true).await?;
+    // Each call reads the repository, so the restore starts with the first if nothing is asked.
+    let plan = send(&session.connection, options, options.dry_run || !options.yes).await?;
     let rows = Vec::from_iter(plan.runs.iter().flat_map(plan_rows));
     if !rows.is_empty() {
         session.output.table(COLUMNS, &rows)?;
@@ -71,25 +72,37 @@ pub async fn restore_all(session: &mut Session, options: &Restore) -> Result<(),
     if options.dry_run {
         return Ok(());
     }
-    if !options.yes {
+
+    let started = if options.yes {
+        plan
+    } else {
         confirm(&format!("Restore {}?", counted(rows.len(), "volume")), "nothing was restored")?;
-        // A node may have gone down while the question was open.
-        if chosen(&send(&session.connection, options, true).await?) != chosen(&plan) {
-            return Err(Failure::Invalid(
-                "the list has changed meanwhile, so nothing was restored; run the command again"
-                    .into(),
-            ));
-        }
-    }
-    let started = send(&session.connection, options, false).await?;
-    let new_warnings = started.warnings.iter().filter(|text| !plan.warnings.contains(text));
-    new_warnings.for_each(|text| warn(text));
+        start_unchanged(&session.connection, options, &plan).await?
+    };
     finish(session, options, started.runs).await?;
     if started.skipped_volumes.is_empty() {
         return Ok(());
     }
     let names = one_line(&shortened(&started.skipped_volumes));
     Err(Failure::Invalid(format!("still without data: {names}; see the warnings")))
+}
+
+/// Starts the restores of a plan that the user has confirmed.
+async fn start_unchanged(
+    connection: &Connection,
+    options: &Restore,
+    plan: &BackupRuns,
+) -> Result<BackupRuns, Failure> {
+    // A node may have gone down while the question was open.
+    if chosen(&send(connection, options, true).await?) != chosen(plan) {
+        return Err(Failure::Invalid(
+            "the list has changed meanwhile, so nothing was restored; run the command again".into(),
+        ));
+    }
+    let started = send(connection, options, false).await?;
+    let new_warnings = started.warnings.iter().filter(|text| !plan.warnings.contains(text));
+    new_warnings.for_each(|text| warn(text));
+    Ok(started)
 }
 
 async fn send(

@@ -3,7 +3,7 @@
 use std::{fs, future::pending, path::Path, time::Duration};
 
 use skep_folder_copy::{Target, measure, room};
-use skep_proto::skep::{ResticProgress, VolumeCommand};
+use skep_proto::skep::{ResticCommand, ResticProgress, VolumeCommand};
 use skep_restic::{Progress, Restic};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -30,13 +30,13 @@ impl Volumes {
         let (restic, id) = (self.restic(details), &details.snapshot_id);
         let transfer = self.transfers.lock().begin_again(&command.name, command.transfer_id);
         if let Some(path) = skep_objects::data_names::path(&command.name) {
-            return self.fetch_path(&restic, id, path, &transfer, progress).await;
+            return self.fetch_path(&restic, details, path, &transfer, progress).await;
         }
         let path = self.create_temporary(&command.name, &transfer).await?;
         let folder = OpenFolder::open(path.clone()).await?;
         let kept_bytes = self.kept.measure(&self.kept.list().await?).await.bytes;
         let room_bytes = free_bytes(&path).await?.saturating_add(kept_bytes);
-        check_fits(&restic, id, room_bytes).await?;
+        check_fits(&restic, details, room_bytes).await?;
         // Kept data is deleted only for a download that is sure to fit then. A larger one is still
         // tried in the free space, because its files may be sparse.
         let may_delete_kept =
@@ -72,7 +72,7 @@ impl Volumes {
     async fn fetch_path(
         &self,
         restic: &Restic,
-        id: &str,
+        details: &ResticCommand,
         path: &Path,
         transfer: &Transfer,
         progress: &Progress,
@@ -80,7 +80,8 @@ impl Volumes {
         let mut staged = self.stage(path).await?;
         let folder = staged.folder.clone();
         // The path may be on another disk than the kept data of volumes, so none of that gives way.
-        check_fits(restic, id, free_bytes(&folder).await?).await?;
+        check_fits(restic, details, free_bytes(&folder).await?).await?;
+        let id = &details.snapshot_id;
         staged.data = Some(tokio::select! {
             restored = restic.restore_into(id, &folder, progress) => restored.map_err(unreadable)?,
             status = until_reserve_is_reached(&folder) => return Err(status),
@@ -110,9 +111,12 @@ async fn remove_entries(folder: &Path) {
 }
 
 /// Refuses a snapshot that cannot fit even if it is compressed.
-async fn check_fits(restic: &Restic, id: &str, free: u64) -> Done {
+async fn check_fits(restic: &Restic, details: &ResticCommand, free: u64) -> Done {
+    if (1..=free).contains(&details.size_bytes) {
+        return Ok(());
+    }
     // The download reports why the size is unknown.
-    let bytes = restic.stored_size(id).await.unwrap_or(0);
+    let bytes = restic.stored_size(&details.snapshot_id).await.unwrap_or(0);
     if bytes <= free {
         return Ok(());
     }

@@ -212,8 +212,12 @@ async fn a_snapshot_that_cannot_fit_is_not_downloaded() {
     write(&node.folder(), &"data".repeat(100_000));
     let large = node.save(LIVE).await.unwrap();
     let Some(_disk) = SmallDisk::mount(&node.root.path().join("volumes")) else { return };
-    let status = node.fetch(&large).await.unwrap_err();
-    assert!(status.message().contains("the backup needs at least"), "{status}");
+    for size_bytes in [0, 400_000] {
+        let mut command = node.command(TRANSFER, &large);
+        command.restic.as_mut().unwrap().size_bytes = size_bytes;
+        let status = node.volumes.fetch(&command, &Progress::default()).await.unwrap_err();
+        assert!(status.message().contains("the backup needs at least"), "{status}");
+    }
     node.fetch(&small).await.unwrap();
 }
 

@@ -1,6 +1,7 @@
 //! Transcripts of `skep stack`. The fake daemon does not run deployments, so the command does.
 
 use skep_proto::swarmkit::{UpdateStatus, update_status::UpdateState};
+use tonic::Status;
 
 use crate::support::{FakeDaemon, World};
 
@@ -74,6 +75,51 @@ Removing network shop_default
         daemon.skep(&["stack", "rm", "shop"]),
         "! Error: no such stack: shop (see 'skep stack ls')\nexit 1\n"
     );
+}
+
+#[test]
+fn a_removal_continues_through_a_change_of_leader() {
+    let (daemon, file) = daemon();
+    deploy(&daemon, &file, &[]);
+    for method in ["RemoveService", "RemoveService", "RemoveSecret", "RemoveConfig"] {
+        daemon.world().answer_next(method, Err(Status::unavailable("there is no leader")));
+    }
+
+    let printed = daemon.skep(&["stack", "rm", "shop"]);
+
+    assert!(printed.ends_with("Removing network shop_default\n"), "{printed}");
+    let world = daemon.world();
+    assert_eq!([world.services.len(), world.secrets.len(), world.configs.len()], [0; 3]);
+}
+
+#[test]
+fn a_service_that_cannot_be_removed_keeps_the_files_and_the_history() {
+    let (daemon, file) = daemon();
+    deploy(&daemon, &file, &[]);
+    daemon.world().answer_next("RemoveService", Err(Status::permission_denied("it is locked")));
+
+    let printed = daemon.skep(&["stack", "rm", "shop"]);
+
+    assert!(printed.contains("it is locked") && printed.ends_with("exit 1\n"), "{printed}");
+    let files = || {
+        let world = daemon.world();
+        [world.secrets.len(), world.configs.len()]
+    };
+    assert_eq!(files(), [1, 2]);
+    daemon.skep(&["stack", "rm", "shop"]);
+    assert_eq!(files(), [0, 0]);
+}
+
+#[test]
+fn a_stop_scales_each_service_to_zero_under_a_stock_leader() {
+    let (daemon, file) = daemon();
+    deploy(&daemon, &file, &[]);
+    daemon.world().refuse("StopService", Status::unimplemented("unknown service"));
+
+    assert_eq!(daemon.skep(&["stop", "--detach", "-p", "shop"]), "web\ndb\n");
+
+    let listed = daemon.skep(&["stack", "services", "--format", "{{.Replicas}}", "shop"]);
+    assert!(listed.lines().map(|line| line.ends_with("/0")).eq([true; 2]), "{listed}");
 }
 
 #[test]

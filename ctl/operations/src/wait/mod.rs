@@ -20,8 +20,8 @@ pub use self::{
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
 use skep_ctl_base::{
+    concurrent::concurrently,
     connect::Connection,
     console::was_interrupted,
     errors::Failure,
@@ -43,9 +43,6 @@ use self::{deadline::Deadline, follow::ServiceWatcher};
 
 /// Interval at which the display is refreshed without a change, because it counts seconds.
 const TICK: Duration = Duration::from_secs(1);
-
-/// How many services are followed at once. Each has its own watch.
-const SERVICES_AT_ONCE: usize = 64;
 
 /// When a wait for a service is over.
 #[derive(Clone, Copy, PartialEq)]
@@ -136,7 +133,7 @@ impl WaitOptions {
             };
             waits.push(self.wait_until(connection, service, Operation::Update, until, display));
         }
-        stream::iter(waits).buffered(SERVICES_AT_ONCE).collect().await
+        concurrently(waits).await
     }
 
     async fn wait_until(

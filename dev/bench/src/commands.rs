@@ -117,6 +117,8 @@ impl Commands {
         };
         let headings = iter::once("SECONDS").chain(programs.iter().map(|(name, _)| name.as_str()));
         println!("{}", table(Vec::from_iter(headings), STEPS.iter().enumerate().map(row)));
+        let failures = seconds.iter().flatten().flatten().filter(|step| step.is_none()).count();
+        ensure!(failures == 0, "{failures} steps have failed, and are left out of the table");
         Ok(())
     }
 

@@ -30,7 +30,7 @@ async function deployBreakAndRollBack(page) {
 
   // The history has the added name as deployment 2.
   await confirm(await review(page, 'Edit', { 'compose.yaml': FILE.replace('MODE=right', 'MODE=wrong') }));
-  await page.locator('.problems li', { hasText: 'Deployment 3 has failed' }).waitFor();
+  await page.locator('.problems li', { hasText: 'Deployment 3 of stack blog has not succeeded' }).waitFor();
   await page.getByRole('log').getByText('bad MODE').first().waitFor();
   await confirm(await review(page, 'Roll back'));
   await deployment(page, 4, 'complete').waitFor();

@@ -413,6 +413,26 @@ async fn one_ctrl_c_ends_the_waits_for_all_services() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn ctrl_c_leaves_the_services_that_a_restart_has_not_reached() {
+    let swarm = Swarm::start().await;
+    let services = "{db: {image: data}, web: {image: app, depends_on: {db: {condition: service_started, required: false}}}}";
+    swarm
+        .run(&format!("echo 'services: {services}' > two.yaml; skep up -q -p two -f two.yaml"))
+        .await;
+    let web = "skep service inspect --format '{{json .Spec}}' two_web";
+    let before = swarm.run(web).await;
+    swarm.disconnect_workers();
+    let mut command = swarm.spawn("exec skep restart -p two");
+    command.until_printed("two_db: overall progress").await;
+
+    swarm.run(&format!("kill -INT {}", command.pid())).await;
+
+    let printed = command.ended_with(3).await;
+    assert!(printed.contains("to continue, run 'skep restart -p two web'"), "{printed}");
+    assert_eq!(swarm.run(web).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wait_notices_that_its_manager_has_left_the_swarm() {
     let swarm = Swarm::start().await;
     swarm.disconnect_workers();

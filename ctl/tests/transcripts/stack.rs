@@ -63,8 +63,8 @@ Creating service shop_web
     assert_eq!(
         daemon.skep(&["stack", "rm", "shop"]),
         "\
-Removing service shop_db
 Removing service shop_web
+Removing service shop_db
 Removing secret shop_key
 Removing config shop_motd
 Removing config shop.deployment-1
@@ -120,6 +120,54 @@ fn a_stop_scales_each_service_to_zero_under_a_stock_leader() {
 
     let listed = daemon.skep(&["stack", "services", "--format", "{{.Replicas}}", "shop"]);
     assert!(listed.lines().map(|line| line.ends_with("/0")).eq([true; 2]), "{listed}");
+}
+
+#[test]
+fn a_repeated_removal_waits_for_the_tasks_of_the_first() {
+    let (daemon, file) = daemon();
+    deploy(&daemon, &file, &[]);
+    let mut world = daemon.world();
+    let web = world.services.pop().unwrap();
+    let task = world.tasks.iter_mut().find(|task| task.service_id == web.id).unwrap();
+    task.service_annotations = web.spec.unwrap().annotations;
+    drop(world);
+
+    assert_eq!(
+        daemon.skep(&["stack", "rm", "--wait", "1ms", "shop"]),
+        "! Error: 1 task of stack shop did not stop within 1ms; run the command again to remove \
+         the rest of stack shop\nexit 3\n"
+    );
+
+    assert_eq!(daemon.world().services.len(), 1, "the database waits for the web service");
+}
+
+#[test]
+fn a_failure_leaves_the_services_that_would_follow_as_they_are() {
+    for (verb, next) in [("restart", "web"), ("stop", "db")] {
+        let (daemon, file) = daemon();
+        deploy(&daemon, &file, &[]);
+        let before = daemon.world().services.clone();
+        daemon.world().answer_next("UpdateService", Err(Status::permission_denied("no")));
+
+        let printed = daemon.skep(&[verb, "--quiet", "-p", "shop"]);
+
+        let advice = format!("to continue, run 'skep {verb} -p shop {next}'");
+        assert!(printed.contains(&advice) && printed.ends_with("exit 1\n"), "{printed}");
+        assert_eq!(daemon.world().services, before);
+        assert_eq!(daemon.skep(&[verb, "--detach", "-q", "-p", "shop", next]), format!("{next}\n"));
+    }
+}
+
+#[test]
+fn a_named_service_starts_after_the_stopped_ones_that_it_needs() {
+    let (daemon, file) = daemon();
+    deploy(&daemon, &file, &[]);
+    let start = || daemon.skep(&["start", "--detach", "-p", "shop", "web"]);
+    assert_eq!(start(), "web\n");
+
+    daemon.skep(&["stop", "--detach", "-p", "shop"]);
+
+    assert_eq!(start(), "db\nweb\n");
 }
 
 #[test]

@@ -264,7 +264,7 @@ impl Search {
         let start = start.display();
         Err(Error::in_file(
             "",
-            format!("no compose.yaml in {start} or above it: name a file with -f"),
+            format!("no compose.yaml in {start} or above it: name a file with --file"),
         ))
     }
 

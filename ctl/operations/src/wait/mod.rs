@@ -128,7 +128,7 @@ impl WaitOptions {
         let mut waits = Vec::new();
         for service in services {
             let display = match services {
-                [_] => Display::on_stderr(self.quiet),
+                [_] if until == Until::Stable => Display::on_stderr(self.quiet),
                 _ => Display::beside_others(self.quiet, service.name()),
             };
             waits.push(self.wait_until(connection, service, Operation::Update, until, display));

@@ -1,10 +1,9 @@
 //! `skep stop`, `start` and `restart`. A stopped service has no replicas.
 
-use std::collections::BTreeMap;
-
 use skep_ctl_base::{
     concurrent::concurrently,
     connect::Connection,
+    console::was_interrupted,
     errors::{Failure, one_line},
     objects::Stored as _,
     resolve::resolve,
@@ -16,7 +15,7 @@ use skep_ctl_operations::{
     task,
     wait::{Until, WaitOptions},
 };
-use skep_deployer::{content::name, history::History};
+use skep_deployer::content::name;
 use skep_objects::{
     autoscale::replicas,
     cron::{is_scheduled, is_suspended},
@@ -32,7 +31,7 @@ use skep_proto::{
 use tonic::Code;
 
 use super::choice::{Chosen, ServiceChoice, key};
-use crate::stack::{fallback, list};
+use crate::stack::{list, order};
 
 /// Stop the services of a project, and keep their settings and data
 #[derive(Debug, clap::Args)]
@@ -73,6 +72,16 @@ enum Verb {
     Restart,
 }
 
+/// What has become of the chosen services so far.
+#[derive(Default)]
+struct Outcomes {
+    changed: Vec<Service>,
+    /// Each error, with the name of its service.
+    failures: Vec<(String, Failure)>,
+    /// The services that are left as they are, because one before them has not finished.
+    held_back: Vec<Service>,
+}
+
 impl Stop {
     /// Stops services before those that they depend on.
     pub async fn run(self, session: Session) -> Result<(), Failure> {
@@ -104,7 +113,7 @@ impl Options {
         self.wait.accepts_completion = true;
         let Chosen { stack, mut services, is_named } =
             self.choice.find(&session.connection).await?;
-        let deployed = last_deployed(&session.connection, &stack).await?;
+        let deployed = order::last_deployed(&session.connection, &stack).await?;
         if !is_named {
             let jobs = Vec::from_iter(services.extract_if(.., |service| is_job(service)));
             if verb == Verb::Stop {
@@ -114,46 +123,39 @@ impl Options {
             let all = list::services(&session.connection, &stack).await?;
             add_dependents(&mut services, all, &deployed);
         } else if verb == Verb::Start {
-            services.extend(waiting_guests(&session.connection, &stack, &services).await?);
+            let all = list::services(&session.connection, &stack).await?;
+            services.extend(stopped_dependencies(&services, &all, &deployed));
+            services.extend(waiting_guests(&session.connection, &services, all).await?);
         }
         refuse_obstacles(&stack, &services, verb)?;
 
-        let mut waves = BTreeMap::<isize, Vec<Service>>::new();
-        let mut failures = Vec::new();
-        for service in services {
-            let depth = depth(&deployed, service.name());
-            waves.entry(if verb == Verb::Stop { -depth } else { depth }).or_default().push(service);
+        let mut waves = order::waves(&deployed, services);
+        if verb == Verb::Stop {
+            waves.reverse();
         }
-        let mut running = Vec::new();
-        while let Some((_, wave)) = waves.pop_first() {
-            let mut changed = Vec::new();
-            let changes = wave
-                .iter()
-                .map(|service| self.apply(&session.connection, verb, service, &deployed));
-            for result in concurrently(changes).await {
-                match result {
-                    Ok(service) => changed.push(service),
-                    Err(failure) => failures.push(failure),
-                }
-            }
+        let mut outcomes = Outcomes::default();
+        let wave_count = waves.len();
+        for (number, wave) in (1..).zip(waves) {
+            let wave = outcomes.without_held_back(wave, verb, &deployed);
+            let connection = &session.connection;
+            let changes =
+                wave.iter().map(|service| self.apply(connection, verb, service, &deployed));
+            let mut changed = outcomes.note(&wave, concurrently(changes).await);
 
             // The next wave needs this one to run. All are watched together at the end.
-            if waves.is_empty() {
-                running.extend(changed);
-            } else {
-                let connection = &session.connection;
-                running.extend(
-                    self.await_all(connection, changed, Until::Running, &mut failures).await,
-                );
+            if number < wave_count {
+                changed = self.await_all(connection, changed, Until::Running, &mut outcomes).await;
             }
+            outcomes.changed.extend(changed);
         }
 
+        let changed = std::mem::take(&mut outcomes.changed);
         for service in
-            self.await_all(&session.connection, running, Until::Stable, &mut failures).await
+            self.await_all(&session.connection, changed, Until::Stable, &mut outcomes).await
         {
             session.output.line(one_line(key(&stack, service.name())))?;
         }
-        all_done(failures)
+        outcomes.into_result(&stack, verb)
     }
 
     /// Stops, starts or restarts one service, and returns it as it is stored then.
@@ -181,23 +183,17 @@ impl Options {
         change(connection, &service.id, edit).await
     }
 
-    /// Returns the services whose wait has succeeded, and adds the errors of the others.
+    /// Returns the services whose wait has succeeded, and notes the errors of the others.
     async fn await_all(
         &self,
         connection: &Connection,
         services: Vec<Service>,
         until: Until,
-        failures: &mut Vec<Failure>,
+        outcomes: &mut Outcomes,
     ) -> Vec<Service> {
-        let outcomes = self.wait.wait_for_all(connection, &services, until).await;
-        let mut succeeded = Vec::new();
-        for (service, outcome) in services.into_iter().zip(outcomes) {
-            match outcome {
-                Ok(()) => succeeded.push(service),
-                Err(failure) => failures.push(failure),
-            }
-        }
-        succeeded
+        let waits = self.wait.wait_for_all(connection, &services, until).await;
+        let results = services.iter().zip(waits).map(|(one, wait)| wait.map(|()| one.clone()));
+        outcomes.note(&services, results.collect())
     }
 
     /// Returns the stopped service; `None` under a stock leader, where it must be scaled.
@@ -225,15 +221,88 @@ impl Options {
     }
 }
 
+impl Outcomes {
+    /// Returns the services that can be changed now, and notes the others. After Ctrl-C, none can.
+    fn without_held_back(
+        &mut self,
+        mut wave: Vec<Service>,
+        verb: Verb,
+        deployed: &[StackService],
+    ) -> Vec<Service> {
+        let failed = Vec::from_iter(self.failures.iter().map(|(name, _)| name.as_str()));
+        let needed_by_failed = order::needed_by(deployed, &failed);
+        let follows_failure = |service: &Service| match verb {
+            Verb::Stop => needed_by_failed.contains(service.name()),
+            Verb::Start | Verb::Restart => {
+                order::needed_by(deployed, &[service.name()]).iter().any(|it| failed.contains(it))
+            }
+        };
+        self.held_back
+            .extend(wave.extract_if(.., |service| was_interrupted() || follows_failure(service)));
+        wave
+    }
+
+    /// Notes the errors of a step for these services, and returns the other results.
+    fn note(
+        &mut self,
+        services: &[Service],
+        results: Vec<Result<Service, Failure>>,
+    ) -> Vec<Service> {
+        let mut succeeded = Vec::new();
+        for (service, result) in services.iter().zip(results) {
+            match result {
+                Ok(changed) => succeeded.push(changed),
+                Err(failure) => self.failures.push((service.name().to_owned(), failure)),
+            }
+        }
+        succeeded
+    }
+
+    fn into_result(self, stack: &str, verb: Verb) -> Result<(), Failure> {
+        let failures = Vec::from_iter(self.failures.into_iter().map(|(_, failure)| failure));
+        if self.held_back.is_empty() {
+            return all_done(failures);
+        }
+
+        let keys = Vec::from_iter(self.held_back.iter().map(|service| key(stack, service.name())));
+        let (verb, listed, keys) = (verb.as_str(), keys.join(", "), keys.join(" "));
+        let advice = one_line(&format!(
+            "the {verb} has not reached {listed}; to continue, run 'skep {verb} -p {stack} {keys}'"
+        ));
+        if failures.is_empty() {
+            return Err(Failure::Paused(format!("interrupted; {advice}")));
+        }
+        eprintln!("Note: {advice}");
+        all_done(failures)
+    }
+}
+
+/// Returns the other services that the `chosen` need, and that are stopped.
+fn stopped_dependencies(
+    chosen: &[Service],
+    all: &[Service],
+    deployed: &[StackService],
+) -> Vec<Service> {
+    let names = Vec::from_iter(chosen.iter().map(|service| service.name()));
+    let needed = order::needed_by(deployed, &names);
+    let is_missing = |other: &&Service| {
+        needed.contains(other.name())
+            && !names.contains(&other.name())
+            && !is_job(other)
+            && other.spec.as_ref().and_then(replicas) == Some(0)
+    };
+    all.iter().filter(is_missing).cloned().collect()
+}
+
 /// Returns the other services that use the network of one of the `chosen`, and lack only that.
 async fn waiting_guests(
     connection: &Connection,
-    stack: &str,
     chosen: &[Service],
+    all: Vec<Service>,
 ) -> Result<Vec<Service>, Failure> {
     let is_chosen = |name: &str| chosen.iter().any(|service| service.name() == name);
     let mut guests = Vec::new();
-    for other in list::services(connection, stack).await? {
+    for other in all {
         if owner_of(&other).is_some_and(|owner| is_chosen(&owner))
             && !is_chosen(other.name())
             && is_meant_to_run(&other)
@@ -340,27 +409,6 @@ fn obstacle(service: &Service, verb: Verb) -> Option<String> {
 async fn tasks(connection: &Connection, service: &Service) -> Result<Vec<Task>, Failure> {
     let filters = Filters { service_ids: vec![service.id.clone()], ..Filters::default() };
     task::list(connection, filters).await
-}
-
-/// Fetches the services of the last deployment. Returns none if another tool deployed the stack.
-async fn last_deployed(connection: &Connection, stack: &str) -> Result<Vec<StackService>, Failure> {
-    let tables = fallback::read::history(connection, stack).await?;
-    let records = History::read(&tables, stack)?.records;
-    let content = records.first().and_then(|record| record.content(&tables));
-    Ok(content.map(|content| content.services.clone()).unwrap_or_default())
-}
-
-/// Returns the length of the longest chain of dependencies from a service.
-fn depth(deployed: &[StackService], service_name: &str) -> isize {
-    let (mut names, mut depth) = (vec![service_name], -1);
-    // The leader refuses cycles, but a stored one must not hang this.
-    while !names.is_empty() && depth < deployed.len().cast_signed() {
-        let reached =
-            deployed.iter().filter(|service| names.contains(&name(service.spec.as_ref())));
-        let needed = reached.flat_map(|service| &service.after).map(|after| after.service.as_str());
-        (names, depth) = (needed.collect(), depth + 1);
-    }
-    depth
 }
 
 /// Returns the number of replicas to start: the count before the stop, or else that of the file,

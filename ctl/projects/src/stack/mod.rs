@@ -21,6 +21,7 @@ pub(crate) mod images;
 pub(crate) mod kept;
 mod left_data;
 pub(crate) mod list;
+pub(crate) mod order;
 mod policy;
 pub(crate) mod ports;
 mod private_values;

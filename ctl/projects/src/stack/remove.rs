@@ -1,12 +1,13 @@
 //! `skep stack rm`. After an interruption, the same command removes the rest.
 //!
 //! 1. Cancel the stack's deployments.
-//! 2. Remove its services, and wait until their tasks have stopped.
+//! 2. Remove its services, each when the tasks of those that depend on it have stopped, and wait
+//!    for the last tasks.
 //! 3. Remove its secrets, configs and networks, each when nothing uses it; then its history.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use futures::TryFutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use skep_ctl_base::{
     concurrent::try_concurrently,
     connect::Connection,
@@ -14,6 +15,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::{Selection, Stored},
+    output::Output,
     remote,
     session::Session,
     stored::all_done,
@@ -24,8 +26,10 @@ use skep_deployer::{
     history::is_copy,
     payload::{Kind, StoredPayload},
 };
+use skep_diagnosis::finding::counted;
 use skep_docker_json::words;
 use skep_input::duration::duration;
+use skep_objects::task::is_on_worker;
 use skep_proto::{
     roles::Permission,
     swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
@@ -38,6 +42,7 @@ use super::{
     follow::PAYLOAD_LINES_MAX,
     left_data,
     list::{of_stack, services},
+    order,
 };
 
 /// Time for which a secret, config or network may stay in use after its services were removed,
@@ -119,15 +124,20 @@ impl Removal {
             check_permission(connection, stack).await?;
             deployments::cancel(connection, stack).await?
         };
-        let (services, mut payloads, configs, networks) = tokio::try_join!(
+        let labels = of_stack(stack).labels.into_iter().collect();
+        let (services, mut payloads, configs, networks, tasks, deployed) = tokio::try_join!(
             services(connection, stack),
             payloads::list(connection, Kind::Secret, of_stack(stack)),
             payloads::list(connection, Kind::Config, of_stack(stack)),
             Network::list(connection, of_stack(stack)).map_err(Failure::call("list networks")),
+            task::list(connection, Filters { labels, ..Filters::default() }),
+            // A stack whose history cannot be read must still be removable, in any order.
+            order::last_deployed(connection, stack).map(|read| Ok(read.unwrap_or_default())),
         )?;
         payloads.extend(configs);
-        if services.is_empty() && payloads.is_empty() && networks.is_empty() && cancelled.is_empty()
-        {
+        let stopping = stopping_services(tasks, &services);
+        let has_objects = !services.is_empty() || !payloads.is_empty() || !networks.is_empty();
+        if !has_objects && cancelled.is_empty() && stopping.is_empty() {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
         }
         if self.is_dry_run {
@@ -160,14 +170,12 @@ impl Removal {
         if self.names_left_data {
             left_data::warn(connection, stack, &services).await;
         }
-        for service in &services {
-            output.line(format!("Removing service {}", one_line(service.name())))?;
-        }
-        try_concurrently(services.iter().map(|service| remove_service(connection, service)))
-            .await?;
-        let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
-        if !self.is_detached && !ids.is_empty() {
-            self.wait_for_tasks(connection, stack, ids).await?;
+        let mut wait = Wait::new(self.wait, false);
+        self.wait_for_tasks(connection, stack, &mut wait, stopping).await?;
+        for wave in order::waves(&deployed, services).into_iter().rev() {
+            remove_services(connection, output, &wave).await?;
+            let ids = wave.into_iter().map(|service| service.id).collect();
+            self.wait_for_tasks(connection, stack, &mut wait, ids).await?;
         }
 
         // The history goes last.
@@ -200,8 +208,12 @@ impl Removal {
         &self,
         connection: &Connection,
         stack: &str,
+        wait: &mut Wait,
         service_ids: Vec<String>,
     ) -> Result<(), Failure> {
+        if self.is_detached || service_ids.is_empty() {
+            return Ok(());
+        }
         let mut left = 0;
         let poll = async || {
             let filters = Filters { service_ids: service_ids.clone(), ..Filters::default() };
@@ -219,12 +231,34 @@ impl Removal {
             left = tasks.len();
             Ok(if left == 0 { Progress::Done(()) } else { Progress::Running(String::new()) })
         };
-        let stopped = Wait::new(self.wait, false).poll(poll).await;
+        let stopped = wait.poll(poll).await;
         // No poll may have been answered.
-        let count = if left == 0 { "the".to_owned() } else { left.to_string() };
-        let timed_out = format!("{count} tasks of stack {stack} did not stop");
+        let tasks = if left == 0 { "the tasks".to_owned() } else { counted(left, "task") };
+        let timed_out = format!("{tasks} of stack {stack} did not stop");
         stopped.map_err(|stop| unfinished(stop, stack, timed_out))
     }
+}
+
+/// Returns the IDs of the services that are removed already, and whose tasks still run.
+fn stopping_services(tasks: Vec<Task>, existing: &[Service]) -> Vec<String> {
+    let running = tasks.into_iter().filter(is_on_worker);
+    let mut ids = BTreeSet::from_iter(running.map(|task| task.service_id));
+    for service in existing {
+        ids.remove(&service.id);
+    }
+    ids.into_iter().collect()
+}
+
+async fn remove_services(
+    connection: &Connection,
+    output: &mut Output,
+    services: &[Service],
+) -> Result<(), Failure> {
+    for service in services {
+        output.line(format!("Removing service {}", one_line(service.name())))?;
+    }
+    let removals = services.iter().map(|service| remove_service(connection, service));
+    try_concurrently(removals).await.map(drop)
 }
 
 async fn remove_service(connection: &Connection, service: &Service) -> Result<(), Failure> {
@@ -245,7 +279,7 @@ async fn remove_payload(
 }
 
 fn unfinished(stop: Stop, stack: &str, timed_out: String) -> Failure {
-    let hint = format!("run 'skep stack rm {stack}' again to remove the rest");
+    let hint = format!("run the command again to remove the rest of stack {stack}");
     stop.into_failure(Messages { timed_out, interrupted: format!("interrupted; {hint}"), hint })
 }
 

@@ -19,6 +19,9 @@ pub fn list_tasks(
     let chosen = |task: &&Task| {
         any(&wanted.node_ids, |n| *n == task.node_id)
             && any(&wanted.service_ids, |s| *s == task.service_id)
+            && wanted.labels.iter().all(|(key, value)| {
+                task.service_annotations.iter().any(|it| it.labels.get(key) == Some(value))
+            })
             && any(&wanted.id_prefixes, |i| task.id.starts_with(i.as_str()))
             && any(&wanted.desired_states, |s| *s == task.desired_state)
     };

@@ -122,10 +122,14 @@ pub async fn history(connection: &Connection, stack: &str) -> Result<Tables, Fai
         resources: resources::<Deployment>(connection, stack).await?,
         ..Default::default()
     };
-    objects.resources.extend(resources::<DeploymentPart>(connection, stack).await?);
-    objects.configs = list::<Config>(connection, of_stack(stack)).await?;
-    objects.services = list::<Service>(connection, of_stack(stack)).await?;
-    tables(objects)
+    // A deployment refers to these, so they must not be older than it.
+    let (parts, configs, services) = tokio::try_join!(
+        resources::<DeploymentPart>(connection, stack),
+        list::<Config>(connection, of_stack(stack)),
+        list::<Service>(connection, of_stack(stack)),
+    )?;
+    objects.resources.extend(parts);
+    tables(StoreSnapshot { configs, services, ..objects })
 }
 
 fn tables(mut objects: StoreSnapshot) -> Result<Tables, Failure> {

@@ -2,13 +2,13 @@
 # Gives a test host what a real machine has of its own: folders to install into, users, and sshd. $1 is the test's folder.
 set -euo pipefail
 
-docker=$(command -v docker)
 mkdir -p own/{usr/local/bin,var/cache,var/backups,var/tmp} /run/sshd /run/systemd/system
+# The client may be in one of the folders that the mounts hide.
+install "$(command -v docker)" own/usr/local/bin/
 cp --archive --dereference /etc/resolv.conf own/
 cp --archive /etc own/
 cp --remove-destination own/resolv.conf own/etc/
 for folder in etc usr/local var/cache var/backups var/tmp; do mount --bind "own/$folder" "/$folder"; done
-ln -s "$docker" /usr/local/bin/docker
 install "$1/systemctl" /usr/local/bin/
 
 # Both have the password "open sesame", and only ann may use sudo.

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures::{FutureExt as _, TryFutureExt as _};
+use futures::TryFutureExt as _;
 use skep_ctl_base::{
     concurrent::try_concurrently,
     connect::Connection,
@@ -19,7 +19,7 @@ use skep_ctl_base::{
     remote,
     session::Session,
     stored::all_done,
-    wait::{Messages, Progress, Stop, Wait},
+    wait::{Messages, Progress, Stop, Wait, is_transient},
 };
 use skep_ctl_operations::{dry_run::DryRun, payloads, task};
 use skep_deployer::{
@@ -32,6 +32,7 @@ use skep_input::duration::duration;
 use skep_objects::task::is_on_worker;
 use skep_proto::{
     roles::Permission,
+    skep::StackService,
     swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
 };
 use tokio::time::Instant;
@@ -131,8 +132,7 @@ impl Removal {
             payloads::list(connection, Kind::Config, of_stack(stack)),
             Network::list(connection, of_stack(stack)).map_err(Failure::call("list networks")),
             task::list(connection, Filters { labels, ..Filters::default() }),
-            // A stack whose history cannot be read must still be removable, in any order.
-            order::last_deployed(connection, stack).map(|read| Ok(read.unwrap_or_default())),
+            deployed_services(connection, stack),
         )?;
         payloads.extend(configs);
         let stopping = stopping_services(tasks, &services);
@@ -236,6 +236,17 @@ impl Removal {
         let tasks = if left == 0 { "the tasks".to_owned() } else { counted(left, "task") };
         let timed_out = format!("{tasks} of stack {stack} did not stop");
         stopped.map_err(|stop| unfinished(stop, stack, timed_out))
+    }
+}
+
+/// Fetches the dependencies. A stack with a damaged history must still be removable, in any order.
+async fn deployed_services(
+    connection: &Connection,
+    stack: &str,
+) -> Result<Vec<StackService>, Failure> {
+    match order::last_deployed(connection, stack).await {
+        Err(failure) if !failure.code().is_some_and(is_transient) => Ok(Vec::new()),
+        read => read,
     }
 }
 

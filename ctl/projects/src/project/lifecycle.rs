@@ -72,10 +72,9 @@ enum Verb {
     Restart,
 }
 
-/// What has become of the chosen services so far.
+/// The chosen services that have failed so far, and those that are held back for that.
 #[derive(Default)]
 struct Outcomes {
-    changed: Vec<Service>,
     /// Each error, with the name of its service.
     failures: Vec<(String, Failure)>,
     /// The services that are left as they are, because one before them has not finished.
@@ -133,7 +132,7 @@ impl Options {
         if verb == Verb::Stop {
             waves.reverse();
         }
-        let mut outcomes = Outcomes::default();
+        let (mut outcomes, mut watched) = (Outcomes::default(), Vec::new());
         let wave_count = waves.len();
         for (number, wave) in (1..).zip(waves) {
             let wave = outcomes.without_held_back(wave, verb, &deployed);
@@ -146,12 +145,11 @@ impl Options {
             if number < wave_count {
                 changed = self.await_all(connection, changed, Until::Running, &mut outcomes).await;
             }
-            outcomes.changed.extend(changed);
+            watched.extend(changed);
         }
 
-        let changed = std::mem::take(&mut outcomes.changed);
         for service in
-            self.await_all(&session.connection, changed, Until::Stable, &mut outcomes).await
+            self.await_all(&session.connection, watched, Until::Stable, &mut outcomes).await
         {
             session.output.line(one_line(key(&stack, service.name())))?;
         }

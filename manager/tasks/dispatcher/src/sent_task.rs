@@ -7,18 +7,17 @@
 //! change.** A task with [`additions`] gets them while its container is created, and waits in READY
 //! for its final form. The stored status may lag, because the engine cannot start before that.
 //!
-//! Stock managers and Skep before 0.7 send other forms, and nothing records which one an engine
-//! has. But an engine ignores a task whose desired state is lower than the one that it knows, and
-//! STARTING, RUNNING and COMPLETE all start a task. [`start_state`] chooses among them so that the
-//! engine keeps the form in which it began the start.
+//! Stock managers send all labels, and nothing records which form an engine has. But an engine
+//! ignores a task whose desired state is lower than the one that it knows, and STARTING, RUNNING and
+//! COMPLETE all start a task. [`start_state`] chooses among them so that the engine keeps the form
+//! in which it began the start.
 
 use skep_objects::task::{is_alive, state};
 use skep_proto::{
     leaving::{awaits_direct_stop, is_leaving},
     moves::MOVED_LABEL,
-    pairing::{UNLIMITED_LOGS_LABEL, label},
     sticky::PINNED_LABEL,
-    swarmkit::{Annotations, Node, Task, TaskState},
+    swarmkit::{Annotations, Task, TaskState},
 };
 use skep_store::Tables;
 
@@ -56,8 +55,7 @@ impl SentTask {
         if !is_about_to_run(stored) {
             return Update { task, resend_at: None };
         }
-        let start =
-            *self.start_state.get_or_insert_with(|| start_state(tables, stored, is_first_message));
+        let start = *self.start_state.get_or_insert_with(|| start_state(stored, is_first_message));
         let desired = if has_additions { TaskState::Ready } else { start };
         task.set_desired_state(desired);
         let resend_at = match desired {
@@ -100,12 +98,12 @@ fn is_about_to_run(task: &Task) -> bool {
 }
 
 /// Returns the desired state with which a stream tells the engine to start the task.
-fn start_state(tables: &Tables, task: &Task, is_first_message: bool) -> TaskState {
+fn start_state(task: &Task, is_first_message: bool) -> TaskState {
     // An earlier leader has started it, in a form that is not known.
     if state(task) == TaskState::Starting as i32 {
         return TaskState::Starting;
     }
-    let has_other_form = has_other_form(tables, task);
+    let has_other_form = has_other_form(task);
     if is_first_message {
         // An earlier leader may have told the engine to start it.
         return if has_other_form { TaskState::Starting } else { task.desired_state() };
@@ -118,14 +116,8 @@ fn start_state(tables: &Tables, task: &Task, is_first_message: bool) -> TaskStat
     task.desired_state()
 }
 
-/// Whether a stock or older manager would send the stored task differently. They send all labels.
-/// Older releases also send the additions in every state, and 0.6 a log limit that is not stored.
-fn has_other_form(tables: &Tables, task: &Task) -> bool {
+/// Whether a stock manager would send the stored task differently.
+fn has_other_form(task: &Task) -> bool {
     let mut labels = task.annotations.iter().flat_map(|annotations| annotations.labels.keys());
-    if labels.any(|name| !is_constant(name)) || additions::apply_to(task) {
-        return true;
-    }
-    let node = tables.get_text::<Node>(&task.node_id);
-    task.log_driver.is_none()
-        && node.is_some_and(|node| label(node, UNLIMITED_LOGS_LABEL).is_some())
+    labels.any(|name| !is_constant(name))
 }

@@ -11,8 +11,8 @@ use skep_proto::{
     pairing::{MANAGER, ROLE_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL, labels_mut},
     skep::SwarmImage,
     swarmkit::{
-        Assignment, AssignmentChange, AssignmentsMessage, AssignmentsRequest, ContainerSpec,
-        Driver, Mount, TaskSpec, assignment::Item, task_spec::Runtime,
+        Assignment, AssignmentChange, AssignmentsMessage, AssignmentsRequest, ContainerSpec, Mount,
+        TaskSpec, assignment::Item, task_spec::Runtime,
     },
 };
 
@@ -145,11 +145,6 @@ fn labelled(name: &str) -> Task {
     task
 }
 
-/// The task in a form that only another release sends.
-fn other_form(task: Task) -> Task {
-    Task { log_driver: Some(Driver::default()), ..task }
-}
-
 /// All that an engine compares.
 fn compared(task: Task) -> Task {
     Task { meta: None, status: None, ..task }
@@ -215,21 +210,18 @@ async fn a_task_that_is_leaving_is_sent_unchanged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_in_the_form_of_an_earlier_leader_continues() {
+async fn a_start_that_a_stock_leader_has_begun_continues() {
     for state in WHILE_STARTING {
-        for task in with_additions().into_iter().chain([plain(), labelled(AWAITS_PORT_LABEL)]) {
+        for task in with_additions().into_iter().chain([labelled(AWAITS_PORT_LABEL)]) {
             let mut scene = Scene::new().await;
-            if task == plain() && state != TaskState::Starting {
-                scene.configure("/skep.sock").await;
-            }
-            scene.give(other_form(task.clone()));
+            scene.give(task.clone());
             let status = Some(TaskStatus { state: state.into(), ..Default::default() });
             scene.store(Task { status, ..task.clone() }).await;
             scene.reopen().await.unwrap();
             scene.reach(state.max(TaskState::Ready)).await;
             assert!(scene.is_starting(), "{state:?}: {task:?}");
-            let running = scene.reach(TaskState::Running).await.unwrap();
-            assert_eq!(running.desired_state(), TaskState::Running);
+            let last = scene.reach(TaskState::Running).await;
+            assert!(last.is_none_or(|task| task.desired_state() == TaskState::Running));
         }
     }
 }
@@ -247,15 +239,15 @@ async fn a_start_continues_under_a_stock_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_continues_when_a_later_leader_sends_another_form() {
-    let attached = Task { networks: vec![Default::default()], ..plain() };
-    for task in with_additions().into_iter().chain([attached]) {
-        let mut scene = Scene::new().await;
-        scene.assign(task.clone()).await;
-        scene.reach(TaskState::Ready).await;
-        scene.give(other_form(task));
-        assert!(scene.is_starting());
-    }
+async fn a_start_continues_when_a_stock_leader_gives_a_network_a_new_version() {
+    let mut scene = Scene::new().await;
+    let mut task = Task { networks: vec![Default::default()], ..plain() };
+    scene.assign(task.clone()).await;
+
+    task.networks[0].network = Some(Default::default());
+    scene.give(task);
+
+    assert!(scene.is_starting());
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,13 +4,15 @@
 //! `volumes` reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
 //! `overlays` probes other nodes through the overlay networks, and `published_ports` finds what
 //! blocks visitors. `holders` installs the holder's program, and `local_ports` opens the ports on
-//! one address. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling down
+//! one address. `stops` gives a container its signal once, `strays` finds the containers of tasks
+//! that should not run, and `foreign_writers` those that write to a task's data. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling down
 //! while nothing happens.
 
 #![forbid(unsafe_code)]
 
 mod containers;
 mod disks;
+mod foreign_writers;
 mod holders;
 mod images;
 pub mod local_engine;
@@ -24,6 +26,8 @@ mod proxy;
 mod published_ports;
 mod registry;
 pub mod socket_mounts;
+mod stops;
+mod strays;
 mod volumes;
 
 pub use self::{machine::shutdown, volumes::paused::resume_abandoned};

@@ -40,6 +40,7 @@ string_enum! {
         EvenManagers = "even-managers",
         ExternalCa = "external-ca",
         Fips = "fips",
+        ForeignWriter = "foreign-writer",
         GossipPort = "gossip-port",
         Https = "https",
         ImageCleanupOff = "image-cleanup-off",

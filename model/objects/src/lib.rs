@@ -51,6 +51,7 @@ pub mod slot_failures;
 pub mod spec_change;
 pub mod sticky;
 pub mod stop_time;
+pub mod strays;
 pub mod successor;
 pub mod swarm_images;
 pub mod task;

@@ -116,6 +116,12 @@ fn skep_version(node: &Node) -> Option<&str> {
     engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX)
 }
 
+/// Whether the node runs this release of `skepd`, or a newer one.
+pub fn is_up_to_date(node: &Node) -> bool {
+    skep_version(node).and_then(version::Release::parse)
+        >= version::Release::parse(version::CURRENT)
+}
+
 /// Returns the role that the operator has requested for the node.
 pub fn desired_role(node: &Node) -> NodeRole {
     node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role())

@@ -3,7 +3,13 @@
 
 use std::{fmt, time::Duration};
 
-use skep_proto::swarmkit::{TaskSpec, restart_policy::RestartCondition};
+use skep_input::duration::duration_text;
+use skep_proto::swarmkit::{
+    Task, TaskSpec, TaskState, TaskStatus, restart_policy::RestartCondition,
+    task_status::RuntimeStatus,
+};
+
+use crate::task::is_wanted;
 
 /// The label of the container. Older managers would refuse it with the prefix of settings.
 pub const LABEL: &str = "org.skep.stop";
@@ -14,6 +20,30 @@ pub const GRACE_PERIOD_MAX: Duration = Duration::from_secs(10 * 60);
 /// The time for the engine to kill a container after its grace period.
 pub const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 const NOT_RESTARTED: &str = ",not-restarted";
+/// The exit code of a container that has got SIGKILL.
+const EXIT_KILLED: i32 = 137;
+
+/// Returns the time between the stop signal of a task and its kill.
+pub fn grace_period(task: &Task) -> Duration {
+    let given = task.container().and_then(|container| container.stop_grace_period?.try_into().ok());
+    given.unwrap_or(ENGINE_DEFAULT)
+}
+
+/// Returns the error of a task that was told to stop, if the status shows that it was killed
+/// instead, and its spec does not ask for that.
+pub fn kill_error(task: &Task, status: &TaskStatus) -> Option<String> {
+    let RuntimeStatus::Container(container) = status.runtime_status.as_ref()?;
+    let signal = task.container()?.stop_signal.to_uppercase();
+    let grace_period = grace_period(task);
+    let is_asked_for = matches!(&*signal, "KILL" | "SIGKILL" | "9") || grace_period.is_zero();
+    let is_stopped = !is_wanted(task) && status.state() == TaskState::Shutdown;
+    (is_stopped && container.exit_code == EXIT_KILLED && !is_asked_for).then(|| {
+        format!(
+            "killed: it did not stop within its grace period of {}",
+            duration_text(grace_period)
+        )
+    })
+}
 
 /// How a task must be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

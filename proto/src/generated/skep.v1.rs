@@ -5058,6 +5058,34 @@ pub struct NodeReport {
     /// Not set by older versions.
     #[prost(message, optional, tag = "46")]
     pub local_ports: ::core::option::Option<LocalPorts>,
+    /// Sent as soon as a container has started or ended. Only with the access ALL.
+    #[prost(message, optional, tag = "47")]
+    pub running_tasks: ::core::option::Option<RunningTasks>,
+    #[prost(message, repeated, tag = "48")]
+    pub foreign_writers: ::prost::alloc::vec::Vec<ForeignWriter>,
+}
+/// The tasks that have a running or paused container, whatever their state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunningTasks {
+    #[prost(string, repeated, tag = "1")]
+    pub task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them whose container somebody has restarted.
+    #[prost(string, repeated, tag = "2")]
+    pub restarted_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A container that is no task, and writes to the data of one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForeignWriter {
+    #[prost(string, tag = "1")]
+    pub container_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task_id: ::prost::alloc::string::String,
+    /// The name of the volume, or the host path.
+    #[prost(string, tag = "3")]
+    pub data: ::prost::alloc::string::String,
+    /// Whether Compose has started it for the task's service.
+    #[prost(bool, tag = "4")]
+    pub is_copy: bool,
 }
 /// The ports of a node that are open on one address only.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6485,6 +6513,19 @@ pub struct NodeCommand {
     /// With the task in `call`: stops its container, and kills it after this many seconds.
     #[prost(uint64, optional, tag = "11")]
     pub stop_seconds: ::core::option::Option<u64>,
+    /// With `stop_seconds`: no container of the task should run, and its engine stops none. The answer is a StoppedStray.
+    #[prost(bool, tag = "12")]
+    pub is_stray: bool,
+}
+/// What a node has found of a task that should have no running container.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoppedStray {
+    /// Whether the task's own container was running.
+    #[prost(bool, tag = "1")]
+    pub was_running: bool,
+    /// Whether that had ended before, and was started again.
+    #[prost(bool, tag = "2")]
+    pub was_restarted: bool,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -8736,6 +8777,9 @@ pub struct ServiceHealth {
     /// A sentence for each port on one address that a node has not opened.
     #[prost(string, repeated, tag = "12")]
     pub closed_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A sentence for each container that is no task, and writes to the service's data.
+    #[prost(string, repeated, tag = "13")]
+    pub foreign_writers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {

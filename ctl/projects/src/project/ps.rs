@@ -128,7 +128,9 @@ fn point_to_causes(stack: &str, services: &[Service], all: &ListServiceHealthRes
         let own = all.services.iter().find(|health| health.service_id == service.id);
         let Some(health) = own else { continue };
         let name = one_line(service.name());
-        let state = if health.level() == Level::Problem {
+        let state = if let Some(writer) = health.foreign_writers.first() {
+            format!("has a problem: {}", one_line(writer))
+        } else if health.level() == Level::Problem {
             "has a problem".to_owned()
         } else if let Some(warning) = warning(&health.verdict) {
             has_warning = true;

@@ -15,10 +15,10 @@ use skep_ctl_operations::{
     wait::health,
 };
 use skep_docker_json::{time, words};
-use skep_objects::local_ports;
+use skep_objects::{local_ports, volumes::mounts};
 use skep_proto::skep::{
-    ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, TaskExplanation,
-    explain_request,
+    ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, ServiceHealth,
+    TaskExplanation, explain_request,
 };
 
 use super::{Subject, subject};
@@ -40,10 +40,11 @@ pub struct Explain {
 impl Explain {
     /// Prints the explanation.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let mut has_local_ports = false;
+        let mut needs_health = false;
         let subject = match subject(&session.connection, &self.subject).await? {
             Subject::Service(service) => {
-                has_local_ports = !local_ports::of_service(&service).is_empty();
+                needs_health = !local_ports::of_service(&service).is_empty()
+                    || !mounts(service.task_spec()).is_empty();
                 explain_request::Subject::ServiceId(service.id)
             }
             Subject::Task(task) => explain_request::Subject::TaskId(task.id),
@@ -60,10 +61,12 @@ impl Explain {
         )
         .await;
 
-        if has_local_ports {
+        if needs_health {
             let mut all = health(&session.connection).await?.into_iter();
             let own = all.find(|health| health.service_id == explained.service_id);
-            explained.notes.extend(own.map_or_default(|health| health.closed_ports));
+            let notes =
+                |health: ServiceHealth| [health.closed_ports, health.foreign_writers].concat();
+            explained.notes.extend(own.map_or_default(notes));
         }
 
         let refused = |error: FieldsError| Failure::Usage(format!("--format: {error}"));

@@ -5,11 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{
-    future::pending,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use axum::{body::Body, response::Response};
 use futures::StreamExt as _;
@@ -33,12 +29,14 @@ use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
 use crate::{
-    images::Images, local_engine::unit, machine::Machine, proxy::Proxy, socket_mounts::TASK_LABEL,
-    volumes::Volumes,
+    images::Images,
+    local_engine::unit,
+    machine::Machine,
+    proxy::Proxy,
+    socket_mounts::TASK_LABEL,
+    stops::{Stops, StrayStop},
+    volumes::{Volumes, docker::Docker},
 };
-
-/// The engine answers from memory.
-const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Answerer {
@@ -47,6 +45,7 @@ pub struct Answerer {
     pub volumes: Arc<Volumes>,
     pub proxy: Arc<Proxy>,
     pub machine: Arc<Machine>,
+    pub stops: Stops,
     /// The setting of the node's owner.
     pub access: ContainerAccess,
 }
@@ -105,17 +104,16 @@ impl Answerer {
         if let Some(images) = &command.images {
             return self.serve_images(images, sender).await;
         }
-        if let Some(seconds) = command.stop_seconds {
-            // A holder is stopped like any container, and then stops the real one.
-            let id = &command.container_id;
-            self.own_container(&call, id).await?;
-            crate::machine::shutdown::stop_container(
-                &self.engine,
-                id,
-                Duration::from_secs(seconds),
-            )
-            .await
-            .map_err(failed)?;
+        if let Some(grace_period) = command.stop_seconds.map(Duration::from_secs) {
+            if command.is_stray {
+                let how = StrayStop::Within(grace_period);
+                let stopped = self.stops.stop_stray(checked_task_id(&call.task_id)?, how).await?;
+                sender.send_data(stopped.encode_to_vec().into()).await;
+            } else {
+                // A holder is stopped like any container, and then stops the real one.
+                self.own_container(&call, &command.container_id).await?;
+                self.stops.stop_directly(&call.task_id, command.container_id, grace_period).await?;
+            }
             sender.send(Kind::End(true)).await;
             return Ok(());
         }
@@ -275,9 +273,7 @@ impl Answerer {
     /// Looks up the ID of a task's container at the engine. The managers learn the ID only when the
     /// container starts.
     async fn container_of_task(&self, task_id: &str) -> Result<String, Status> {
-        if !task_id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err(Status::invalid_argument("invalid ID of a task"));
-        }
+        let task_id = checked_task_id(task_id)?;
         let filters = format!("%7B%22label%22:[%22{TASK_LABEL}%3D{task_id}%22]%7D");
         let request = engine::get(&format!("/containers/json?all=1&filters={filters}"));
         let found = self.engine.ask(request).await.map_err(failed)?;
@@ -290,16 +286,8 @@ impl Answerer {
     /// Returns whether the engine has an out-of-memory event for the container. Older engines set
     /// `OOMKilled` only when the container ends, but they remember their last 256 events.
     async fn has_oom_event(&self, container_id: &str) -> bool {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let filters =
-            format!("%7B%22event%22:[%22oom%22],%22container%22:[%22{container_id}%22]%7D");
-        let events = self
-            .engine
-            .call(
-                engine::get(&format!("/events?since=1&until={now}&filters={filters}")),
-                EVENTS_TIMEOUT,
-            )
-            .await;
+        let filters = json!({ "event": ["oom"], "container": [container_id] });
+        let events = Docker(self.engine.clone()).past_events(&filters).await;
         events.is_ok_and(|events| !events.is_empty())
     }
 
@@ -315,6 +303,13 @@ impl Answerer {
             _ => failed(error),
         })
     }
+}
+
+fn checked_task_id(id: &str) -> Result<&str, Status> {
+    if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return Err(Status::invalid_argument("invalid ID of a task"));
+    }
+    Ok(id)
 }
 
 fn failed(error: ApiError) -> Status {

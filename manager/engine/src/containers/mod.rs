@@ -39,6 +39,7 @@ use tonic::transport::Channel;
 use self::answer::Answerer;
 pub use self::request::checked_id;
 use crate::{
+    foreign_writers,
     images::Images,
     local_engine::EngineConfig,
     local_ports,
@@ -48,16 +49,23 @@ use crate::{
     proxy::Proxy,
     published_ports,
     registry::{self, Connections},
+    strays::Strays,
     volumes::Volumes,
 };
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
-pub async fn run(daemon: &Daemon, config: &EngineConfig, machine: &Arc<Machine>, pace: &Pace) {
+pub async fn run(
+    daemon: &Daemon,
+    config: &EngineConfig,
+    machine: &Arc<Machine>,
+    strays: &Arc<Strays>,
+    pace: &Pace,
+) {
     let proxy = Arc::new(Proxy::new(Engine::new(&config.socket), &daemon.config().state_dir));
     tokio::select! {
         () = proxy.run() => {}
-        () = follow(daemon, config, machine, &proxy, pace) => {}
+        () = follow(daemon, config, machine, strays, &proxy, pace) => {}
     }
 }
 
@@ -65,6 +73,7 @@ async fn follow(
     daemon: &Daemon,
     config: &EngineConfig,
     machine: &Arc<Machine>,
+    strays: &Arc<Strays>,
     proxy: &Arc<Proxy>,
     pace: &Pace,
 ) {
@@ -74,8 +83,8 @@ async fn follow(
         let serving = match &*states.borrow_and_update() {
             State::Active(node) => {
                 pace.activate();
-                serve(node, config, daemon.config(), machine.clone(), proxy.clone(), pace.clone())
-                    .boxed()
+                let (machine, strays, proxy) = (machine.clone(), strays.clone(), proxy.clone());
+                serve(node, config, daemon.config(), machine, strays, proxy, pace.clone()).boxed()
             }
             _ => pending().boxed(),
         };
@@ -93,6 +102,7 @@ fn serve(
     config: &EngineConfig,
     daemon: &Config,
     machine: Arc<Machine>,
+    strays: Arc<Strays>,
     proxy: Arc<Proxy>,
     pace: Pace,
 ) -> impl Future<Output = ()> + use<> {
@@ -120,6 +130,7 @@ fn serve(
     let answerer = Answerer {
         machine: machine.clone(),
         proxy,
+        stops: strays.stops.clone(),
         volumes: volumes.clone(),
         engine: engine.clone(),
         images: images.clone(),
@@ -172,6 +183,8 @@ fn serve(
             forwarding,
             site_checks,
             published_ports::run(report.clone()),
+            strays.report(report.clone()),
+            foreign_writers::run(&strays.stops, strays.watch(), report.clone()),
             registry,
             sampler::run(engine, &machine, report, &pace),
             images.observe(&pace),

@@ -99,6 +99,8 @@ pub async fn run(
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
                 local_ports: old.local_ports.take(),
+                running_tasks: old.running_tasks.take(),
+                foreign_writers: std::mem::take(&mut old.foreign_writers),
                 lost_address: old.lost_address.take(),
                 serves_images: old.serves_images,
                 samples_slowly: !pace.is_active(),

@@ -47,8 +47,8 @@ use tracing::warn;
 
 use self::{follower::Follower, problem::Problem};
 use crate::{
-    containers, holders, machine::Machine, pace::Pace, plugins::EnginePlugins,
-    published_ports::Dockerd,
+    containers, machine::Machine, pace::Pace, plugins::EnginePlugins, published_ports::Dockerd,
+    strays::Strays,
 };
 
 /// Interval for noticing that an engine was reset or joined another swarm.
@@ -98,13 +98,15 @@ pub fn start(
         match engine {
             Some(engine) => {
                 let (pace, socket) = (Pace::new(), Engine::new(&engine.config.socket));
-                let calls = containers::run(&daemon, &engine.config, &engine.machine, &pace);
+                let strays = Arc::new(Strays::new(socket.clone(), engine.config.access));
+                let calls =
+                    containers::run(&daemon, &engine.config, &engine.machine, &strays, &pace);
                 let both = async { tokio::join!(engine.run(&daemon, &pace), calls) };
                 let cleanup = stale_vxlan::run(&pace, || engine.outcome.borrow().node_id.is_some());
                 tokio::select! {
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
-                    () = holders::remove_orphans(&socket, Path::new("/run")) => None,
+                    () = strays.run(Path::new("/run")) => None,
                     () = pace.follow(&socket) => None,
                 }
             }

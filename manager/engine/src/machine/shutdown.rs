@@ -10,14 +10,11 @@ use std::{
 use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::Value;
-use skep_engine_api::server::{
-    engine::{self, Engine},
-    error::ApiError,
-};
+use skep_engine_api::server::engine::{self, Engine};
 use skep_host::errln;
 use skep_objects::{
     holder::HELD_BY_LABEL,
-    stop_time::{self, ENGINE_DEFAULT, KILL_TIMEOUT, StopTime},
+    stop_time::{self, ENGINE_DEFAULT, StopTime},
 };
 use skep_proto::skep::{
     GetStatusRequest, PrepareShutdownRequest, PrepareShutdownResponse, daemon_client::DaemonClient,
@@ -25,7 +22,7 @@ use skep_proto::skep::{
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{containers::checked_id, local_engine::unit, socket_mounts::TASK_LABEL};
+use crate::{containers::checked_id, local_engine::unit, socket_mounts::TASK_LABEL, stops::Stops};
 
 /// The first is the engine's if Skep has taken the second.
 const SOCKETS: [&str; 2] = ["/run/docker-engine.sock", "/var/run/docker.sock"];
@@ -103,29 +100,15 @@ async fn task_containers(engine: &Engine) -> anyhow::Result<Vec<Value>> {
 
 /// Stops the containers of tasks at the same time.
 pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> anyhow::Result<()> {
+    let stops = Stops::new(engine.clone());
     let stop = async |container: &Value| {
         let Some(time) = grace_period(&container["Labels"], prepared) else { return Ok(()) };
         let id = checked_id(container["Id"].as_str().unwrap_or_default())?;
         let name = container["Names"][0].as_str().unwrap_or(id).trim_start_matches('/');
         errln!("stopping {name}, which may take {time:?}");
-        stop_container(engine, id, time).await.with_context(|| format!("cannot stop {name}"))
+        stops.stop(id, time).await.with_context(|| format!("cannot stop {name}"))
     };
     join_all(task_containers(engine).await?.iter().map(stop)).await.into_iter().collect()
-}
-
-/// Stops a container with its own signal, and kills it after the grace period.
-pub(crate) async fn stop_container(
-    engine: &Engine,
-    id: &str,
-    grace_period: Duration,
-) -> Result<(), ApiError> {
-    let request =
-        engine::post(&format!("/containers/{id}/stop?t={}", grace_period.as_secs()), &Value::Null);
-    match engine.call(request, grace_period.saturating_add(KILL_TIMEOUT)).await {
-        // The container has already stopped by itself, or the leader has stopped it.
-        Err(error) if !error.status().is_server_error() => Ok(()),
-        stopped => stopped.map(drop),
-    }
 }
 
 /// Returns the stop grace period for the container with these labels, or `None` if stopping it is

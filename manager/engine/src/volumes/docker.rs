@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use axum::extract::Request;
@@ -17,7 +17,10 @@ use skep_engine_api::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };
-use skep_objects::{data_names, holder::is_mount_of_holder};
+use skep_objects::{
+    data_names,
+    holder::{HELD_BY_LABEL, is_mount_of_holder},
+};
 use skep_proto::skep::ImageVolumes;
 use tonic::Status;
 
@@ -26,6 +29,8 @@ use crate::socket_mounts::TASK_LABEL;
 
 /// The timeout of a call to the engine. A slow disk needs this long to remove millions of files.
 const TIMEOUT: Duration = Duration::from_secs(600);
+/// The engine has its past events in memory.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub type Labels = BTreeMap<String, String>;
 
@@ -68,6 +73,8 @@ impl Volume {
 pub struct Container {
     pub id: String,
     names: Option<Vec<String>>,
+    #[serde(rename = "ImageID", default)]
+    pub image_id: String,
     state: String,
     pub mounts: Option<Vec<super::anonymous::Mount>>,
     labels: Option<Labels>,
@@ -98,6 +105,11 @@ impl Container {
             .any(|it| is_mount_of_holder(&it.source, it.destination.as_ref()))
     }
 
+    /// Whether a holder has created it.
+    pub fn is_real(&self) -> bool {
+        self.label(HELD_BY_LABEL).is_some()
+    }
+
     pub fn task_id(&self) -> Option<&str> {
         self.label(TASK_LABEL)
     }
@@ -105,6 +117,24 @@ impl Container {
     pub fn label(&self, key: &str) -> Option<&str> {
         self.labels.as_ref()?.get(key).map(String::as_str)
     }
+}
+
+/// An event of a container.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Event {
+    #[serde(rename = "timeNano")]
+    pub unix_nanos: i64,
+    #[serde(rename = "Actor")]
+    pub container: Actor,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Actor {
+    /// The container's labels, and the details of the event.
+    #[serde(rename = "Attributes")]
+    pub attributes: Labels,
 }
 
 #[derive(Clone)]
@@ -157,6 +187,17 @@ impl Docker {
     pub async fn containers_with(&self, filters: &Value) -> Result<Vec<Container>, Status> {
         let filters = encoded(&filters.to_string());
         self.read(get(&format!("/containers/json?all=1&filters={filters}"))).await
+    }
+
+    /// Returns those of the engine's last 256 events that match the filters, the oldest first.
+    pub async fn past_events(&self, filters: &Value) -> Result<Vec<Event>, Status> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let (seconds, nanos) = (now.as_secs(), now.subsec_nanos());
+        let filters = encoded(&filters.to_string());
+        let request = get(&format!("/events?since=1&until={seconds}.{nanos:09}&filters={filters}"));
+        let lines = self.0.call(request, EVENTS_TIMEOUT).await.map_err(failed)?;
+        let events = serde_json::Deserializer::from_slice(&lines).into_iter();
+        events.collect::<Result<_, _>>().map_err(|error| Status::internal(error.to_string()))
     }
 
     /// Removes a volume or a container.

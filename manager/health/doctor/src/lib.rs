@@ -18,6 +18,7 @@ mod deployments;
 mod encryption;
 mod engine_versions;
 mod failures;
+mod foreign_writers;
 mod guests;
 mod health;
 mod https;
@@ -120,6 +121,7 @@ const CHECKS: &[Check] = &[
     image_updates::stopped,
     image_updates::outdated,
     images::lost,
+    foreign_writers::foreign_writers,
     paused_tasks::paused,
     node_disks::disks,
     node_disks::large_logs,

@@ -59,6 +59,7 @@ pub(crate) fn health_in(facts: &Facts<'_>, stack: Option<&str>) -> Option<Vec<Se
 
     let paused = crate::paused_tasks::all(facts).into_iter();
     let paused = BTreeSet::from_iter(paused.map(|(task, _)| &task.service_id));
+    let foreign_writers = crate::foreign_writers::by_service(facts);
     let applications = skep_records::image_updates::Applications::new(tables);
     let ipvs = skep_objects::ipvs::support(tables);
     let chosen = tables.all::<Service>().filter(|it| stack.is_none() || labels::stack(it) == stack);
@@ -72,6 +73,7 @@ pub(crate) fn health_in(facts: &Facts<'_>, stack: Option<&str>) -> Option<Vec<Se
         crate::ipvs::add_to_health(&mut health, service, ipvs);
         crate::local_ports::add_to_health(&mut health, facts, service);
         crate::guests::add_to_health(&mut health, facts, service);
+        crate::foreign_writers::add_to_health(&mut health, &foreign_writers);
         let sites = Vec::from_iter(claims(service).into_iter().map(|Claim { name, path }| {
             let key = (name.as_str(), service.id.as_str());
             let evidence = Evidence {

@@ -55,6 +55,7 @@ pub fn ending(kind: Id) -> String {
         Id::NoLeader => "there is a leader again",
         Id::NodeCertificate => "the node certificate is no longer overdue",
         Id::NodeClone => "the node no longer has a clone",
+        Id::ForeignWriter => "the other container no longer writes to the service's data",
         Id::TaskPaused => "the container is no longer paused",
         Id::NodeDisk => "Docker's disk is no longer nearly full",
         Id::NodeDown | Id::NodesHeld => "the node is no longer down",

@@ -3,7 +3,7 @@
 use skep_control::{prometheus, raft_timing};
 use skep_membership::{dead_managers, keys, roles};
 use skep_rpc_data::images;
-use skep_rpc_node_calls::{logs, overlay_probes};
+use skep_rpc_node_calls::{logs, overlay_probes, stops};
 
 use super::{LeaderContext, LeaderServices, lifecycle::Loop};
 use crate::backup::former_members;
@@ -35,7 +35,8 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
         Loop::new("network-keys", keys::run(store(), clock(), rng())),
         Loop::spawned("overlay-probes", overlay_probes::run(store(), reports.clone(), links.clone())),
         Loop::new("local-ports", skep_rpc_node_calls::local_ports::run(store(), reports.clone(), links.clone())),
-        Loop::spawned("direct-stops", skep_rpc_node_calls::direct_stops::run(store(), links.clone())),
+        Loop::spawned("direct-stops", stops::direct::run(store(), links.clone())),
+        Loop::spawned("stray-containers", stops::strays::run(store(), group(), links.clone())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("one-off-leases", deployer.clone().expire_leases()),

@@ -125,6 +125,9 @@ impl LeaderServices {
         plugins: &Plugins,
         stop: &CancellationToken,
     ) -> LeaderServices {
+        let reports = Reports::default();
+        let links = Links::new(store.clone(), reports.clone(), stop.clone());
+
         let node_id = security.identity().node_id;
         let dispatcher = DispatcherService::new(DispatcherConfig {
             store: store.clone(),
@@ -134,6 +137,7 @@ impl LeaderServices {
             seed: random.rng().next_u64(),
             metrics: DispatcherMetrics::default(),
             plugins: plugins.clone(),
+            daemons: Some(Arc::new(links.clone())),
         });
 
         let authority = authority::Authority::new(
@@ -143,8 +147,6 @@ impl LeaderServices {
             random.clone(),
         );
 
-        let reports = Reports::default();
-        let links = Links::new(store.clone(), reports.clone(), stop.clone());
         let nodes = Arc::new(links.clone());
         let volumes =
             skep_volumes::Volumes { store: store.clone(), reports: reports.clone(), nodes };

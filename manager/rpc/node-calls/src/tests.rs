@@ -7,16 +7,11 @@ use skep_api::{Caller, caller::CallerKind};
 use skep_objects::{
     clones::{self, Machine},
     labels::LOCAL_PORTS,
-    stop_time::ENGINE_DEFAULT,
 };
 use skep_proto::{
     codec::SmallBufferCodec,
-    leaving::{DIRECT_STOP_LABEL, LEAVING_LABEL, has_direct_stop},
     pairing::{DAEMON_LABEL, ENGINE_LABEL, labels_mut},
-    skep::{
-        ContainerFrame, LocalPort, LocalPorts, NodeCommand, NodeReport, container_frame::Kind,
-        node_links_server::NodeLinks as _,
-    },
+    skep::{LocalPort, LocalPorts, NodeCommand, NodeReport, node_links_server::NodeLinks as _},
     swarmkit::{Node, Service, Task, TaskState, TaskStatus},
 };
 use skep_resource_usage::Reports;
@@ -24,29 +19,28 @@ use skep_store::{
     Object, Store,
     solo::{Solo, lead_alone},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status, Streaming, codec::EncodeBody};
 
-use crate::{containers::Links, direct_stops, local_ports};
+use crate::{containers::Links, local_ports};
 
-const ORIGINAL: &str = "192.0.2.7";
+pub const ORIGINAL: &str = "192.0.2.7";
 const OTHER: &str = "192.0.2.8";
-const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_secs(60);
+pub const MINUTE: Duration = Duration::from_secs(60);
 
-type Commands = BoxStream<'static, Result<NodeCommand, Status>>;
+pub type Commands = BoxStream<'static, Result<NodeCommand, Status>>;
 
 /// A leader, and one machine with the nodes `engine` and `daemon`.
-struct Leader {
-    store: Store,
+pub struct Leader {
+    pub store: Store,
     reports: Reports,
-    links: Links,
+    pub links: Links,
     _solo: Solo,
 }
 
 impl Leader {
-    async fn new() -> Leader {
+    pub async fn new() -> Leader {
         let (store, reports) = (Store::system(), Reports::default());
         let links = Links::new(store.clone(), reports.clone(), CancellationToken::new());
         let leader = Leader { _solo: lead_alone(&store), store, reports, links };
@@ -62,32 +56,24 @@ impl Leader {
         leader
     }
 
-    async fn create(&self, object: impl Object) {
+    pub async fn create(&self, object: impl Object) {
         self.store.update(|tx| tx.create(object)).await.unwrap();
     }
 
-    async fn change<T: Object>(&self, id: &str, change: impl FnOnce(&mut T)) {
+    pub async fn change<T: Object>(&self, id: &str, change: impl FnOnce(&mut T)) {
         let id = T::Id::from(id.parse().unwrap());
         self.store.update(|tx| tx.modify::<T>(&id, change)).await.unwrap();
     }
 
     /// Opens the daemon's link from this address.
-    async fn link(&self, ip: &str) -> Result<Commands, Code> {
+    pub async fn link(&self, ip: &str) -> Result<Commands, Code> {
         let linked = self.links.link(from_daemon(ip, Vec::new())).await;
         linked.map(tonic::Response::into_inner).map_err(|status| status.code())
-    }
-
-    fn run_direct_stops(&self) {
-        tokio::spawn(direct_stops::run(self.store.clone(), self.links.clone()));
-    }
-
-    fn is_left_to_engine(&self) -> bool {
-        !has_direct_stop(self.store.view().get_text::<Task>("t").unwrap())
     }
 }
 
 /// Builds a call of the daemon whose stream has these messages, and then stays open.
-fn from_daemon<T>(ip: &str, messages: Vec<T>) -> Request<Streaming<T>>
+pub fn from_daemon<T>(ip: &str, messages: Vec<T>) -> Request<Streaming<T>>
 where
     T: prost::Message + Default + 'static,
 {
@@ -106,12 +92,12 @@ where
 }
 
 /// Returns the next command, or `None` if there is none for a minute.
-async fn next(commands: &mut Commands) -> Option<NodeCommand> {
+pub async fn next(commands: &mut Commands) -> Option<NodeCommand> {
     timeout(MINUTE, commands.next()).await.ok().map(|command| command.unwrap().unwrap())
 }
 
 /// Builds a task of the service `web` on the engine.
-fn task(id: &str, state: TaskState, desired: TaskState) -> Task {
+pub fn task(id: &str, state: TaskState, desired: TaskState) -> Task {
     Task {
         id: id.into(),
         service_id: "web".into(),
@@ -120,13 +106,6 @@ fn task(id: &str, state: TaskState, desired: TaskState) -> Task {
         status: Some(TaskStatus { state: state.into(), ..Default::default() }),
         ..Default::default()
     }
-}
-
-/// Builds the running task `t`, which its daemon is to stop.
-fn task_to_stop() -> Task {
-    let mut task = task("t", TaskState::Running, TaskState::Shutdown);
-    task.annotations.get_or_insert_default().labels.insert(DIRECT_STOP_LABEL.into(), "true".into());
-    task
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,63 +164,5 @@ async fn a_port_stays_open_while_its_task_is_replaced_and_closes_when_its_servic
         let sent = next(&mut commands).await.unwrap().local_ports.unwrap().ports;
         let sent = Vec::from_iter(sent.iter().map(|port| port.port.as_str()));
         assert_eq!(sent, Vec::from_iter(is_open.then_some("127.0.0.1:8080:80")), "{case}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_direct_stop_begins_only_after_the_drain_delay() {
-    let leader = Leader::new().await;
-    let mut commands = leader.link(ORIGINAL).await.unwrap();
-    leader.run_direct_stops();
-    let mut task = task_to_stop();
-    task.annotations.get_or_insert_default().labels.insert(LEAVING_LABEL.into(), "90s".into());
-    leader.create(task).await;
-    assert_eq!(next(&mut commands).await, None, "the task is still leaving");
-
-    let end_delay = |task: &mut Task| {
-        task.annotations.get_or_insert_default().labels.remove(LEAVING_LABEL);
-    };
-    leader.change("t", end_delay).await;
-
-    let command = next(&mut commands).await.unwrap();
-    assert_eq!(command.stop_seconds, Some(ENGINE_DEFAULT.as_secs()));
-    assert_eq!(command.call.unwrap().task_id, "t");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_new_leader_leaves_a_direct_stop_to_the_engine_if_the_daemon_has_no_link() {
-    let leader = Leader::new().await;
-    leader.create(task_to_stop()).await;
-
-    leader.run_direct_stops();
-    sleep(SECOND).await;
-
-    assert!(leader.is_left_to_engine());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_direct_stop_is_left_to_the_engine_unless_the_task_ends() {
-    for (does_daemon_answer, does_task_end) in [(true, true), (true, false), (false, false)] {
-        let leader = Leader::new().await;
-        let mut commands = leader.link(ORIGINAL).await.unwrap();
-        leader.create(task_to_stop()).await;
-        leader.run_direct_stops();
-        let call_id = next(&mut commands).await.unwrap().call_id;
-
-        if does_daemon_answer {
-            let frames = [Kind::AnswerTo(call_id), Kind::End(true)].map(ContainerFrame::from);
-            assert!(leader.links.answer(from_daemon(ORIGINAL, frames.into())).await.is_ok());
-        }
-        sleep(SECOND).await;
-        assert!(!leader.is_left_to_engine(), "the daemon and the engine get time to report");
-        if does_task_end {
-            let end = |task: &mut Task| {
-                task.status.get_or_insert_default().set_state(TaskState::Shutdown);
-            };
-            leader.change("t", end).await;
-        }
-        sleep(MINUTE).await;
-
-        assert_eq!(leader.is_left_to_engine(), !does_task_end, "{does_daemon_answer}");
     }
 }

@@ -119,6 +119,7 @@ impl Swarm {
 
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
+            daemons: None,
             store: store.clone(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),

@@ -43,6 +43,7 @@ use super::{
     sessions::{End, Session, Sessions},
     status_reports::Reports,
     storm::Storm,
+    task_ends::HeldEnds,
     timing::{
         FORMER_SESSION_PERIODS, GOSSIP_PORT_RELEASE_DELAY, GRACE_PERIODS, HEARTBEAT_JITTER,
         NODE_WRITES_QUEUED_MAX, RECONNECT_TIMEOUT, Registrations, UNKNOWN_GRACE_PERIODS,
@@ -66,6 +67,7 @@ pub(super) struct Leadership {
     pub reports: Mutex<Reports>,
     /// Notified when `reports` gets an entry.
     pub reported: Notify,
+    pub held_ends: HeldEnds,
     pub cluster_info: watch::Sender<Arc<ClusterInfo>>,
     pub metrics: DispatcherMetrics,
     /// Limits the rate of assignment messages.
@@ -104,6 +106,7 @@ impl Leadership {
             liveness: Mutex::new(initial_liveness(&view)),
             reports: Mutex::default(),
             reported: Notify::new(),
+            held_ends: HeldEnds::default(),
             cluster_info: watch::Sender::default(),
             metrics: config.metrics.clone(),
             message_rate: MessageRate::default(),
@@ -430,6 +433,7 @@ mod tests {
     fn the_session_that_is_open_is_the_one_that_is_watched() {
         let config = DispatcherConfig {
             plugins: Default::default(),
+            daemons: None,
             store: Store::system(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),

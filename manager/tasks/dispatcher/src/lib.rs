@@ -5,7 +5,8 @@
 //! call fails with "dispatcher is stopped". Pure modules decide: `liveness` (expired nodes),
 //! `node_state` (changes of node objects), `session_message`, `assignment_set` (what a node runs),
 //! `sent_task` (a task as its engine gets it), `status_reports` (accepted reports) and `timing`
-//! (periods and limits). `clones` keeps each node's identity on one machine.
+//! (periods and limits). `clones` keeps each node's identity on one machine, and `task_ends` stores
+//! the end of a task only when its container has stopped.
 //!
 //! An idle node costs one heartbeat, which only moves a deadline in memory. A change of an object
 //! is read once, by `fan_out`, and queued for the sessions that it concerns (`assignment_queue`).
@@ -53,6 +54,7 @@ mod session_stream;
 mod sessions;
 mod status_reports;
 mod storm;
+mod task_ends;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -77,6 +79,7 @@ use tonic::Status;
 
 pub use self::metrics::DispatcherMetrics;
 pub use self::service::calling_node;
+pub use self::task_ends::Daemons;
 use self::{
     assignment_queue::TaskChange, leadership::Leadership, node_writes::NodeWrite,
     timing::LEADER_START_TIMEOUT,
@@ -95,6 +98,8 @@ pub struct DispatcherConfig {
     pub clock: Clock,
     /// The secret drivers.
     pub plugins: skep_plugin_client::Plugins,
+    /// The daemons that confirm the ends of tasks. Without them, the engines' reports suffice.
+    pub daemons: Option<Arc<dyn Daemons>>,
     /// Decides session ids and the jitter of periods.
     pub seed: u64,
     /// The metrics.
@@ -191,12 +196,13 @@ pub fn run(dispatcher: DispatcherService) -> impl Future<Output = ()> {
 
 async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
     let leadership = &*serving.leadership;
-    let plugins = &serving.dispatcher.inner.config.plugins;
+    let DispatcherConfig { plugins, daemons, .. } = &serving.dispatcher.inner.config;
     let on_secrets =
         |node, task| leadership.sessions.task_changed(&node, task, TaskChange::Changed);
     tokio::join!(
         node_writes::run(leadership, queue),
         report_writes::run(leadership),
+        task_ends::run(leadership, daemons.as_deref()),
         fan_out::store_changes(leadership),
         fan_out::membership_changes(leadership),
         liveness_loop::sweep(leadership),

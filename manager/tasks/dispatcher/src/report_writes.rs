@@ -104,7 +104,9 @@ async fn write(leadership: &Leadership, batch: Batch) {
     let Batch { tasks, released } = batch;
     let written = leadership
         .store
-        .batch_of_any_size(&tasks, |tx, (task, status)| write_task(leadership, tx, *task, status))
+        .batch_of_any_size(&tasks, |tx, (task, status)| {
+            write_task(leadership, tx, *task, status, false)
+        })
         .await;
     let let_go = leadership
         .store
@@ -143,7 +145,7 @@ async fn write(leadership: &Leadership, batch: Batch) {
 
 /// Returns whether the write has failed and should be retried: the store refused it, or its outcome
 /// is unknown. A write that was too large or was aborted is logged and dropped.
-fn is_refused(
+pub(super) fn is_refused(
     result: &Result<(), UpdateError<impl std::error::Error>>,
     kind: &str,
     id: &dyn std::fmt::Display,
@@ -165,16 +167,19 @@ fn is_refused(
 }
 
 /// A status that was written.
-struct Written {
+pub(super) struct Written {
     /// The time from the task's creation until it runs, if that was reported.
     delay: Option<Duration>,
 }
 
-fn write_task(
+/// Writes the status of a task. `is_after_absence` is [`was_node_away`] at the time of a report that
+/// was held back.
+pub(super) fn write_task(
     leadership: &Leadership,
     tx: &mut Tx,
     id: TaskId,
     status: &TaskStatus,
+    is_after_absence: bool,
 ) -> Result<Option<Written>, StoreError> {
     let now = tx.now();
     let Some(task) = tx.get::<Task>(&id).map(Arc::clone) else { return Ok(None) };
@@ -182,7 +187,8 @@ fn write_task(
         return Ok(None);
     };
     if has_ended(&changed) {
-        task_end::record(&task, &mut changed, was_node_away(leadership, &task, &now));
+        let was_away = is_after_absence || was_node_away(leadership, &task, &now);
+        task_end::record(&task, &mut changed, was_away);
     }
     let ran =
         |task: &Task| task.status.as_ref().is_some_and(|s| s.state >= TaskState::Running as i32);
@@ -194,7 +200,7 @@ fn write_task(
 }
 
 /// Whether the task's node has just registered, and the task's last status is from before that.
-fn was_node_away(leadership: &Leadership, task: &Task, now: &Timestamp) -> bool {
+pub(super) fn was_node_away(leadership: &Leadership, task: &Task, now: &Timestamp) -> bool {
     let session = task.node_id.parse().ok().and_then(|node| leadership.sessions.of(&node));
     let age = session.and_then(|session| Some(session.registered_at.get()?.elapsed()));
     let now = SystemTime::try_from(*now).unwrap_or(UNIX_EPOCH);

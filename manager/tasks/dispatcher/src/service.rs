@@ -130,10 +130,14 @@ impl Dispatcher for DispatcherService {
                 time = status.timestamp.as_ref().map(tracing::field::display),
                 "a node reports a status"
             );
-            let status = with_pull_advice(status, || containers::hostname(&view, task));
+            let status = bounded(with_pull_advice(status, || containers::hostname(&view, task)));
+            if crate::task_ends::hold(&leadership, &view, (id, task), &status) {
+                leadership.metrics.statuses.inc();
+                continue;
+            }
             // A prepared task stays so until it is told to start, and its update waits for that.
             let is_awaited = status.state() == TaskState::Ready && waits_when_ready(task);
-            accepted.push((id, bounded(status), is_awaited));
+            accepted.push((id, status, is_awaited));
         }
         drop(view);
         if foreign > 0 {

@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use skep_objects::{
-    swarm_images,
+    stop_time::kill_error,
+    strays, swarm_images,
     task::{has_ended, is_new_status},
 };
 use skep_proto::{
@@ -144,16 +145,17 @@ pub fn with_pull_advice<'h>(mut status: TaskStatus, host: impl FnOnce() -> &'h s
     status
 }
 
-/// Returns the status of a stopped task, if the report is that of the end of a direct stop. The
-/// engine takes that for the container's own end.
-fn as_stopped(task: &Task, reported: &TaskStatus) -> Option<TaskStatus> {
-    let has_exited = matches!(reported.state(), TaskState::Complete | TaskState::Failed);
-    (has_exited && has_direct_stop(task)).then(|| TaskStatus {
-        state: TaskState::Shutdown.into(),
-        message: "shutdown".into(),
-        err: String::new(),
-        ..reported.clone()
-    })
+/// Returns the status to store for a report. The engine takes the end of a direct stop for the
+/// container's own end, and reports a kill after the grace period like a clean stop.
+fn with_cause_of_end(task: &Task, mut status: TaskStatus) -> TaskStatus {
+    if matches!(status.state(), TaskState::Complete | TaskState::Failed) && has_direct_stop(task) {
+        status.set_state(TaskState::Shutdown);
+        (status.message, status.err) = ("shutdown".into(), String::new());
+    }
+    if let Some(error) = kill_error(task, &status) {
+        status.err = error;
+    }
+    status
 }
 
 /// Returns the task with the reported status, stamped with who applied it and when. Returns `None`
@@ -162,10 +164,10 @@ fn as_stopped(task: &Task, reported: &TaskStatus) -> Option<TaskStatus> {
 /// The timestamps remain those at which the task reached its state, or ended. Engines resend a
 /// status with the current time, but decisions depend on when a task started and when it crashed.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
-    let stopped = as_stopped(task, reported);
-    let reported = stopped.as_ref().unwrap_or(reported);
-    let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
-    if is_final || !is_new_status(task, reported) {
+    let reported = with_cause_of_end(task, reported.clone());
+    let is_final = strays::is_replaced(task)
+        || task.status.as_ref().is_some_and(|old| undoes_completion(old, &reported));
+    if is_final || !is_new_status(task, &reported) {
         return None;
     }
     let (timestamp, applied_at) = match &task.status {
@@ -179,7 +181,7 @@ pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) 
         timestamp: timestamp.or(Some(at)),
         applied_by: by.to_owned(),
         applied_at: applied_at.or(Some(at)),
-        ..reported.clone()
+        ..reported
     };
     Some(Task { status: Some(status), ..task.clone() })
 }

@@ -11,7 +11,7 @@ use skep_input::duration::{duration, duration_text};
 use skep_objects::{
     autoscale::replicas,
     containers::{is_running, tasks_of},
-    node::is_down_or_removed,
+    node::{is_down_or_removed, is_up_to_date},
     service::DRAIN_DELAY_MAX,
     settings::ServiceSettings,
     task::{is_wanted, state},
@@ -20,9 +20,9 @@ use skep_proto::{
     ids::TaskId,
     leaving::{self, DIRECT_STOP_LABEL, LEAVING_LABEL},
     pairing::{DAEMON_LABEL, label},
-    swarmkit::{Node, Service, Task, TaskState},
+    swarmkit::{Node, NodeRole, Service, Task, TaskState},
 };
-use skep_store::{StoreError, Tables, Tx};
+use skep_store::{By, StoreError, Tables, Tx};
 
 /// Returns the label that delays the stop of a task, or `None` if the task stops at once.
 pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)> {
@@ -36,16 +36,18 @@ pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)
 }
 
 /// Returns the label for a direct stop, if the task is all that runs of its service, and its node
-/// has a daemon.
+/// has a daemon. A stock or older program that takes part could send the signal a second time.
 pub(super) fn direct_stop_label(tables: &Tables, task: &Task) -> Option<(String, String)> {
     let service = tables.get_text::<Service>(&task.service_id)?;
     let node = tables.get_text::<Node>(&task.node_id)?;
+    let daemon = tables.get_text::<Node>(label(node, DAEMON_LABEL)?)?;
+    let mut programs = tables.find::<Node>(By::Role(NodeRole::Manager)).chain([daemon]);
     let is_direct = is_wanted(task)
         && is_running(task)
         && node.is_ready()
-        && label(node, DAEMON_LABEL).is_some()
         && service.spec.as_ref().and_then(replicas).is_some_and(|count| count <= 1)
-        && !tasks_of(tables, service).any(|other| other.id != task.id && is_running(other));
+        && !tasks_of(tables, service).any(|other| other.id != task.id && is_running(other))
+        && programs.all(|node| is_up_to_date(node));
     is_direct.then(|| (DIRECT_STOP_LABEL.to_owned(), "true".to_owned()))
 }
 

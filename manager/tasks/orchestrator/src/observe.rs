@@ -7,6 +7,7 @@ use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, switch},
     readiness::{awaited_port, is_ready},
     service::is_global,
+    strays,
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
     task_end::{has_finished, was_interrupted},
     update_phase::UpdatePhase,
@@ -144,7 +145,7 @@ impl ReconcileState {
             return job || self.in_progress.contains(&at) || old.is_some_and(is_wanted);
         };
         let has_begun = |test: fn(&Task) -> bool| test(new) && !old.is_some_and(test);
-        if has_begun(must_stop) || has_begun(waits_for_release) {
+        if has_begun(must_stop) || has_begun(waits_for_release) || has_begun(strays::is_replaced) {
             return true;
         }
         let turned =

@@ -61,6 +61,7 @@ impl Swarm {
         let group = Arc::new(TestGroup::of(&["manager"]));
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
+            daemons: None,
             store: store.clone(),
             group: group.clone(),
             node_id: "manager".parse().unwrap(),

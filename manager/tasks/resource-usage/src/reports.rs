@@ -36,6 +36,8 @@ const ID_BYTES_MAX: usize = 64;
 /// Limits on the ports on one address of a node, and on the texts of each.
 const LOCAL_PORTS_MAX: usize = 10_000;
 const LOCAL_PORT_BYTES_MAX: usize = 512;
+/// The maximum number of foreign writers in a report. No node reports this many.
+const FOREIGN_WRITERS_MAX: usize = 200;
 /// The longest text that is kept of a report.
 const TEXT_CHARS_MAX: usize = 300;
 
@@ -72,6 +74,14 @@ impl Reports {
                 |port: &LocalPort| port.service_id.len() + port.port.len() + port.error.len();
             local.ports.retain(|port| texts(port) <= LOCAL_PORT_BYTES_MAX);
             local.ports.truncate(LOCAL_PORTS_MAX);
+        }
+        report.foreign_writers.retain(|writer| writer.task_id.len() <= ID_BYTES_MAX);
+        report.foreign_writers.truncate(FOREIGN_WRITERS_MAX);
+        report.foreign_writers.shrink_to_fit();
+        for writer in &mut report.foreign_writers {
+            for text in [&mut writer.container_name, &mut writer.data] {
+                *text = text.chars().take(TEXT_CHARS_MAX).collect();
+            }
         }
         report.anonymous_volumes.retain(|volume| volume.task_id.len() <= ID_BYTES_MAX);
         report.anonymous_volumes.truncate(VOLUMES_MAX);

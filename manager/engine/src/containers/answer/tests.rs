@@ -23,6 +23,9 @@ fn start_engine(has_real_container: bool) -> FakeEngine {
         if uri.path() == "/containers/json" {
             return if has_real_container { json!([{ "Id": id(REAL) }]) } else { json!([]) };
         }
+        if uri.path() == "/events" {
+            return json!({});
+        }
         let container = uri.path().trim_start_matches("/containers/").chars().next().unwrap();
         let labels = match container {
             WEB => json!({ TASK_LABEL: "web" }),
@@ -31,7 +34,8 @@ fn start_engine(has_real_container: bool) -> FakeEngine {
         };
         let run =
             (container == HOLDER).then(|| json!([{ "Source": "/run", "Destination": RUN_MOUNT }]));
-        json!({ "Id": id(container), "Config": { "Labels": labels }, "Mounts": run })
+        let state = json!({ "Running": true });
+        json!({ "Id": id(container), "State": state, "Config": { "Labels": labels }, "Mounts": run })
     })
 }
 
@@ -42,6 +46,7 @@ fn answerer(fake: &FakeEngine) -> Answerer {
         volumes: Arc::new(Volumes::new(engine.clone(), folder.into(), watch::Sender::default())),
         proxy: Arc::new(Proxy::new(engine.clone(), folder)),
         machine: Arc::new(Machine::new()),
+        stops: Stops::new(engine.clone()),
         access: ContainerAccess::All,
         engine,
     }

@@ -1,4 +1,4 @@
-//! Sends commands about volumes, proxies, stops and restarts over a node's link.
+//! Sends commands about volumes, proxies and restarts over a node's link.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,12 +7,8 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use skep_objects::{containers::container_id, stop_time::KILL_TIMEOUT};
 use skep_proto::{
-    skep::{
-        ContainerCall, MachineCommand, NodeCommand, ProxyCommand, VolumeCommand,
-        container_frame::Kind,
-    },
+    skep::{MachineCommand, NodeCommand, ProxyCommand, VolumeCommand, container_frame::Kind},
     swarmkit::Task,
 };
 use skep_store::Tables;
@@ -23,7 +19,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use super::links::Links;
+use super::links::{Links, OpenCall};
 
 /// Well below the limit for a message.
 const FRAME_BYTES: usize = 32 << 10;
@@ -104,28 +100,6 @@ impl Links {
         timeout(RESTART_TIMEOUT, call).await.map_err(|_| no_answer())?.map(drop)
     }
 
-    /// Has a daemon stop the container of a task, and returns when that has ended.
-    pub(crate) async fn stop(
-        &self,
-        daemon_id: &str,
-        task: &Task,
-        grace_period: Duration,
-    ) -> Result<(), Status> {
-        let command = NodeCommand {
-            call: Some(ContainerCall { task_id: task.id.clone(), ..Default::default() }),
-            container_id: container_id(task).unwrap_or_default().to_owned(),
-            stop_seconds: Some(grace_period.as_secs()),
-            ..Default::default()
-        };
-        let call = async {
-            self.call_with_data(daemon_id, command, stream::empty().boxed()).await?.try_next().await
-        };
-        timeout(grace_period.saturating_add(KILL_TIMEOUT), call)
-            .await
-            .map_err(|_| no_answer())?
-            .map(drop)
-    }
-
     async fn call_with_data(
         &self,
         daemon_id: &str,
@@ -137,18 +111,21 @@ impl Links {
             input.map_ok(Kind::Data).chain(stream::iter([Ok(Kind::End(true))])).map_ok(Into::into);
         let call =
             Links::call(self, daemon_id, command, input.boxed()).await.map_err(|_| no_answer())?;
-        let answer = stream::try_unfold(call, |mut call| async {
-            match call.output.message().await.ok().flatten().and_then(|frame| frame.kind) {
-                Some(Kind::Data(data)) => Ok(Some((data, call))),
-                Some(Kind::End(_)) => Ok(None),
-                Some(Kind::Failure(failure)) => {
-                    Err(Status::new(failure.code.into(), failure.message))
-                }
-                _ => Err(no_answer()),
-            }
-        });
-        Ok(answer.boxed())
+        Ok(answer_of(call))
     }
+}
+
+/// Returns the data with which a node answers a call, up to its end or its failure.
+pub fn answer_of(call: OpenCall) -> Data {
+    let answer = stream::try_unfold(call, |mut call| async {
+        match call.output.message().await.ok().flatten().and_then(|frame| frame.kind) {
+            Some(Kind::Data(data)) => Ok(Some((data, call))),
+            Some(Kind::End(_)) => Ok(None),
+            Some(Kind::Failure(failure)) => Err(Status::new(failure.code.into(), failure.message)),
+            _ => Err(no_answer()),
+        }
+    });
+    answer.boxed()
 }
 
 fn no_answer() -> Status {

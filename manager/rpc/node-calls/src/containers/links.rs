@@ -21,7 +21,7 @@ use skep_objects::{
 };
 use skep_proto::{
     skep::{
-        ContainerFrame, NodeCommand, NodeReport, container_frame::Kind,
+        ContainerFrame, NodeCommand, NodeReport, RunningTasks, container_frame::Kind,
         node_links_server::NodeLinks,
     },
     swarmkit::Node,
@@ -31,7 +31,7 @@ use skep_resource_usage::Reports;
 use skep_store::Store;
 use tokio::{
     sync::{broadcast, mpsc, oneshot},
-    time::timeout,
+    time::sleep,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
@@ -43,6 +43,8 @@ const CALLS_MAX: usize = 1_024;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A subscriber that is behind by more ended links than this skips the oldest.
 const ENDED_QUEUE_MAX: usize = 1_024;
+/// The same for lists of running tasks. Each node repeats its list within seconds.
+const RUNNING_QUEUE_MAX: usize = 1_024;
 
 /// The ID of all commands without an answer. Each replaces the previous one, so none needs an end.
 const ONE_WAY_ID: u64 = u64::MAX;
@@ -64,6 +66,8 @@ struct Inner {
     waiting: Mutex<HashMap<u64, Waiting>>,
     /// The ID of each node whose link ends or is replaced.
     ended: broadcast::Sender<Arc<str>>,
+    /// The running tasks of each report, with the ID of the node that has sent it.
+    running: broadcast::Sender<(Arc<str>, RunningTasks)>,
 }
 
 struct Link {
@@ -124,6 +128,7 @@ impl Links {
             links: Mutex::default(),
             waiting: Mutex::default(),
             ended: broadcast::Sender::new(ENDED_QUEUE_MAX),
+            running: broadcast::Sender::new(RUNNING_QUEUE_MAX),
         }))
     }
 
@@ -146,6 +151,24 @@ impl Links {
         self.0.ended.subscribe()
     }
 
+    pub(crate) fn subscribe_to_running_tasks(
+        &self,
+    ) -> broadcast::Receiver<(Arc<str>, RunningTasks)> {
+        self.0.running.subscribe()
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.0.store
+    }
+
+    fn receive(&self, node_id: &Arc<str>, mut report: NodeReport) {
+        if let Some(running) = report.running_tasks.take() {
+            // Sending fails if there is no subscriber, as on a follower.
+            let _ = self.0.running.send((node_id.clone(), running));
+        }
+        self.0.reports.put(node_id.clone(), report);
+    }
+
     /// Counts the linked nodes and the open calls.
     pub fn counts(&self) -> (usize, usize) {
         let links = self.0.links.lock();
@@ -160,8 +183,9 @@ impl Links {
         }
     }
 
-    /// Has a node answer a call, and passes `input` on to it.
-    pub(super) async fn call(
+    /// Has a node answer a call, and passes `input` on to it. After an error, the node has not begun
+    /// the call, and never will.
+    pub(crate) async fn call(
         &self,
         node_id: &str,
         command: NodeCommand,
@@ -178,7 +202,7 @@ impl Links {
         // The end of this stream would also end the node's, which carries the output.
         let input =
             input.chain(stream::pending()).take_until(ended.clone().cancelled_owned()).boxed();
-        let (output, answered) = oneshot::channel();
+        let (output, mut answered) = oneshot::channel();
         self.0.waiting.lock().insert(call_id, Waiting { node_id: node_id.into(), input, output });
         let end = EndOfCall {
             links: self.clone(),
@@ -187,10 +211,14 @@ impl Links {
             _input: ended.drop_guard(),
         };
         start.send(NodeCommand { call_id, ..command });
-        tokio::select! {
-            answer = timeout(ANSWER_TIMEOUT, answered) => Ok(OpenCall { output: answer.ok().and_then(Result::ok).ok_or(CallError::TimedOut)?, _end: end }),
-            () = commands.closed() => Err(CallError::NoLink),
-        }
+        let error = tokio::select! {
+            Ok(output) = &mut answered => return Ok(OpenCall { output, _end: end }),
+            () = sleep(ANSWER_TIMEOUT) => CallError::TimedOut,
+            () = commands.closed() => CallError::NoLink,
+        };
+        // The node begins once its answer is in the channel, which may be just now.
+        answered.close();
+        answered.try_recv().map(|output| OpenCall { output, _end: end }).map_err(|_| error)
     }
 }
 
@@ -208,7 +236,7 @@ impl Linked {
         loop {
             tokio::select! {
                 command = self.commands.recv() => return command,
-                report = self.reports.message() => self.links.0.reports.put(self.node_id.clone(), report.ok()??),
+                report = self.reports.message() => self.links.receive(&self.node_id, report.ok()??),
                 () = self.links.0.stop.cancelled() => return None,
             }
         }

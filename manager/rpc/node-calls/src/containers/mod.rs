@@ -16,4 +16,5 @@ mod image_calls;
 mod links;
 mod service;
 
+pub(crate) use self::data_calls::answer_of;
 pub use self::{links::Links, service::ContainersService};

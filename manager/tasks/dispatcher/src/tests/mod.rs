@@ -14,6 +14,7 @@ mod resumed;
 mod sessions;
 mod started_tasks;
 mod storms;
+mod task_ends;
 
 use std::time::Duration;
 
@@ -46,6 +47,14 @@ impl Running {
     }
 
     pub async fn with_managers(managers: &[&str], nodes: &[(&str, State)]) -> Running {
+        Running::with_daemons(managers, nodes, None).await
+    }
+
+    pub async fn with_daemons(
+        managers: &[&str],
+        nodes: &[(&str, State)],
+        daemons: Option<Arc<dyn Daemons>>,
+    ) -> Running {
         let store = Store::system();
         let solo = lead_alone(&store);
 
@@ -67,6 +76,7 @@ impl Running {
         let group = Arc::new(TestGroup::of(managers));
         let dispatcher = DispatcherService::new(DispatcherConfig {
             plugins: Default::default(),
+            daemons,
             store: store.clone(),
             group: group.clone(),
             node_id: "manager1".parse().unwrap(),

@@ -8,9 +8,10 @@ use skep_proto::{
     leaving::{awaits_direct_stop, has_direct_stop, is_leaving},
     pairing::{DAEMON_LABEL, labels_mut},
     swarmkit::{
-        GlobalService, ServiceSpec, Task, node_status::State, service_spec::Mode,
+        GlobalService, Node, NodeRole, ServiceSpec, Task, node_status::State, service_spec::Mode,
         update_config::UpdateOrder,
     },
+    version::{CURRENT, OLDEST_SUPPORTED},
 };
 
 use super::world::{Image, World, replicated, seconds, set_image, set_label, with_mode};
@@ -21,6 +22,7 @@ async fn serving(spec: ServiceSpec, has_daemon: bool) -> (World, ServiceId) {
     world.hung.insert("n1".parse::<NodeId>().unwrap());
     world.images.insert("slow".into(), Image::NeverStarts);
     if has_daemon {
+        add_program(&world, "d", &format!("skep-{CURRENT}"), NodeRole::Worker).await;
         world
             .change_node("n1", |node| {
                 drop(labels_mut(node).insert(DAEMON_LABEL.into(), "d".into()))
@@ -30,6 +32,15 @@ async fn serving(spec: ServiceSpec, has_daemon: bool) -> (World, ServiceId) {
     let id = world.add_service("web", spec).await;
     world.pass(seconds(60)).await;
     (world, id)
+}
+
+/// Adds a node that gets no tasks.
+async fn add_program(world: &World, id: &str, version: &str, role: NodeRole) {
+    let mut node = Node { id: id.into(), ..Default::default() };
+    node.spec.get_or_insert_default().set_desired_role(role);
+    let engine = node.description.get_or_insert_default().engine.get_or_insert_default();
+    engine.engine_version = version.into();
+    world.write(|tx| tx.create(node).map(drop)).await;
 }
 
 #[track_caller]
@@ -66,6 +77,23 @@ async fn scaling_down_stops_a_task_directly_only_if_it_was_the_only_one() {
         world.pass(seconds(1)).await;
 
         assert_eq!(has_direct_stop(&stopping(&world, id)), is_direct, "{before} to {after}");
+    }
+}
+
+#[tokio::test]
+async fn a_task_is_not_stopped_directly_if_a_stock_or_older_manager_could_repeat_that() {
+    for (version, is_direct) in [
+        (format!("skep-{CURRENT}"), true),
+        (format!("skep-{OLDEST_SUPPORTED}.0"), false),
+        ("28.5.2".to_owned(), false),
+    ] {
+        let (mut world, id) = serving(replicated(1), true).await;
+        add_program(&world, "m", &version, NodeRole::Manager).await;
+
+        world.update(id, |spec| set_image(spec, "v2")).await;
+        world.pass(seconds(1)).await;
+
+        assert_eq!(has_direct_stop(&stopping(&world, id)), is_direct, "{version}");
     }
 }
 

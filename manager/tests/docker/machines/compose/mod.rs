@@ -7,6 +7,7 @@ mod databases;
 mod defaults;
 mod direct_stops;
 mod dumps;
+mod foreign_writers;
 pub mod histories;
 mod holders;
 mod image;
@@ -18,6 +19,7 @@ mod pipeline;
 mod ports;
 mod probes;
 mod releases;
+mod strays;
 
 use std::{path::Path, thread};
 

@@ -1,0 +1,98 @@
+//! Docker's commands on the containers of tasks, on real engines.
+
+use super::holders::Home;
+
+/// Writes the number of its run again and again. The next task has no delay. The other service keeps
+/// the network on the engine.
+const DATABASE: &str = r#"
+  web: *all
+  db:
+    <<: *all
+    stop_signal: TERM
+    volumes: ['data:/data']
+    deploy: {restart_policy: {condition: on-failure, delay: 0s}, update_config: {monitor: 100ms}}
+    command:
+      - sh
+      - -c
+      - |
+        trap 'exit 0' TERM; run=$$(cat /proc/sys/kernel/random/uuid)
+        while :; do echo $$run >> /data/log; touch /tmp/started; usleep 20000; done"#;
+const VOLUMES: &str = "\nvolumes: {data: {}}";
+/// Prints the runs that have written again after another one.
+const OVERLAPS: &str = "uniq ../docker/volumes/home_data/_data/log | sort | uniq -d";
+const RUNNING: &str = "docker ps -q -f name=home_db";
+
+/// Waits until one task runs, in another container than `old`, and returns that.
+fn wait_for_replacement(home: &Home, old: &str) -> String {
+    let count = "skep service ps --format '{{.CurrentState}}' home_db | grep -c ^Running";
+    let line = format!("test -z \"$({RUNNING} | grep {old})\"; test $({count}) = 1; echo it runs");
+    home.until(&line, "it runs");
+    home.until("skep exec db test -e /tmp/started && echo it has started", "it has started");
+    home.sh(RUNNING)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_container_is_replaced_before_the_next_one_starts_and_is_no_failure() {
+    let Some(home) = Home::start().await else { return };
+    home.save(&format!("{DATABASE}{VOLUMES}"));
+    home.sh("skep up --quiet");
+
+    let mut container = wait_for_replacement(&home, "none");
+    for _ in 0..3 {
+        home.sh(&format!("docker restart {container}"));
+        container = wait_for_replacement(&home, &container);
+    }
+
+    assert_eq!(home.sh(OVERLAPS), "");
+    assert_eq!(home.sh("skep ps --format '{{.Verdict}}' db"), "running");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_while_skepd_is_down_is_found_before_the_next_task_starts() {
+    let Some(home) = Home::start().await else { return };
+    home.save(&format!("{DATABASE}{VOLUMES}"));
+    home.sh("skep up --quiet");
+    let container = wait_for_replacement(&home, "none");
+
+    home.0.kill_skepd();
+    home.sh(&format!("docker restart {container}"));
+    home.0.start_skepd(&[]);
+
+    wait_for_replacement(&home, &container);
+    assert_eq!(home.sh(OVERLAPS), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_by_hand_brings_a_stopped_service_back_and_does_not_disturb_a_running_one() {
+    let Some(home) = Home::start().await else { return };
+    home.save(&format!("{DATABASE}{VOLUMES}"));
+    home.sh("skep up --quiet");
+    let first = wait_for_replacement(&home, "none");
+
+    // The exit code is 0, so the restart policy starts no other task.
+    home.sh(&format!("docker stop {first}"));
+    home.until("skep service ps --format '{{.DesiredState}}' home_db", "Shutdown");
+    home.sh(&format!("docker start {first}"));
+    let second = wait_for_replacement(&home, &first);
+
+    home.sh(&format!("docker start {first}"));
+    assert_eq!(wait_for_replacement(&home, &first), second);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_is_restarted_before_it_is_healthy_is_replaced_by_one_with_a_name() {
+    let Some(home) = Home::start().await else { return };
+    let check =
+        "healthcheck: {test: [CMD, test, -e, /data/healthy], interval: 200ms, start_period: 1h}";
+    home.save(&format!("{DATABASE}\n    {check}{VOLUMES}"));
+    home.sh("skep up --quiet --detach");
+    home.until(&format!("{OVERLAPS}; echo it has started"), "it has started");
+    let container = home.sh(RUNNING);
+
+    home.sh(&format!(
+        "docker restart {container}; touch ../docker/volumes/home_data/_data/healthy"
+    ));
+
+    wait_for_replacement(&home, &container);
+    home.until("skep exec db nslookup -type=a db.", "Name:");
+}

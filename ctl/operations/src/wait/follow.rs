@@ -11,6 +11,7 @@ use skep_ctl_base::{
     objects::{Selection, Stored as _},
 };
 use skep_deployer::convergence::{Observed, Operation, Progress, assess};
+use skep_objects::task::has_ended;
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Meta, Node, SelectBy, Service, Task, WatchActionKind, WatchMessage,
     WatchRequest, list_tasks_request::Filters, object::Object as Of, select_by::By,
@@ -19,6 +20,7 @@ use skep_proto::swarmkit::{
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
+use super::kill_warning;
 use crate::task;
 
 /// Creations, updates and removals, as the bits of one number.
@@ -40,6 +42,8 @@ struct ServiceState {
     tasks: HashMap<String, Task>,
     /// The desired number of tasks, for services where it depends on the nodes.
     desired: u64,
+    /// The warning for a task that was killed during the watch.
+    kill_warning: Option<String>,
 }
 
 /// Follows a service.
@@ -73,6 +77,11 @@ impl ServiceWatcher {
     /// Returns the service as it was last seen.
     pub fn service(&self) -> Option<&Service> {
         self.state.as_ref()?.service.as_ref()
+    }
+
+    /// Returns the warning for a task that was killed since the last call.
+    pub fn take_kill_warning(&mut self) -> Option<String> {
+        self.state.as_mut()?.kill_warning.take()
     }
 
     /// Assesses how far the service has converged. Returns `None` until the service has been read.
@@ -182,7 +191,7 @@ impl ServiceWatcher {
         let nodes = Node::list(&self.connection, Selection::default()).await?;
         self.nodes = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();
         let tasks = tasks.into_iter().map(|task| (task.id.clone(), task)).collect();
-        self.state = Some(ServiceState { service, tasks, desired: 0 });
+        self.state = Some(ServiceState { service, tasks, ..Default::default() });
         self.recount = true;
         Ok(stream)
     }
@@ -214,6 +223,9 @@ impl ServiceState {
     }
 
     fn take_task(&mut self, task: Task, removed: bool) {
+        if self.tasks.get(&task.id).is_some_and(|known| !has_ended(known)) {
+            self.kill_warning = kill_warning(&task).or(self.kill_warning.take());
+        }
         let (id, meta) = (task.id.clone(), task.meta);
         take_over(&mut self.tasks, id, task, removed, |known| is_older(&meta, &known.meta));
     }

@@ -6,6 +6,7 @@
 mod deadline;
 mod display;
 mod follow;
+mod kills;
 mod last_lines;
 mod lost_data;
 mod ports;
@@ -14,6 +15,7 @@ pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
+    kills::kill_warning,
     last_lines::{LastLines, print_last_lines},
     ports::{check_ports, health},
 };
@@ -175,6 +177,7 @@ impl WaitOptions {
         let mut stability = Stability::default();
         let mut default_deadline = Deadline::new(Instant::now());
         let mut lost_data = self.lost_data();
+        let mut has_warned = false;
 
         let poll = async || {
             let now = Instant::now();
@@ -182,6 +185,11 @@ impl WaitOptions {
             if let Err(status) = watcher.refresh(next).await {
                 display.end();
                 return Err(Failure::call("follow the service")(status));
+            }
+            if let Some(warning) = watcher.take_kill_warning().filter(|_| !has_warned) {
+                display.end();
+                eprintln!("Warning: {warning}");
+                has_warned = true;
             }
             let Some(progress) = watcher.progress(operation) else {
                 return Ok(Progress::Streaming);

@@ -350,8 +350,12 @@ async fn outcome(
     let stack = one_line(&deployment.stack);
     if deployment.state() == DeploymentState::Complete {
         display.converged(&progress(deployment), &format!("stack {stack}"), Instant::now());
-        for problem in verdict::problems(connection, &deployment.stack).await {
-            eprintln!("Warning: {problem}");
+        let (kills, problems) = tokio::join!(
+            verdict::kills(connection, deployment),
+            verdict::problems(connection, &deployment.stack)
+        );
+        for warning in kills.into_iter().chain(problems.iter().map(ToString::to_string)) {
+            eprintln!("Warning: {warning}");
         }
         return Ok(());
     }

@@ -1,11 +1,19 @@
 //! Finds the current problems of a stack's services. A deployment's record says only how the
 //! deployment ended.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
-use skep_objects::one_off::purpose_of_service;
-use skep_proto::skep::service_health::Level;
+use skep_ctl_operations::{task, wait::kill_warning};
+use skep_objects::{
+    labels::STACK,
+    one_off::purpose_of_service,
+    task_end::{status_time, system_time},
+};
+use skep_proto::{
+    skep::{Deployment, service_health::Level},
+    swarmkit::list_tasks_request::Filters,
+};
 
 use super::list::services;
 use crate::project::ps::{health, status};
@@ -13,7 +21,7 @@ use crate::project::ps::{health, status};
 /// A service that has a problem.
 pub struct Problem {
     pub service: String,
-    /// The service's status, as `skep ps` shows it.
+    /// The service's status, as `skep ps` shows it, or the container that writes to its data.
     pub status: String,
 }
 
@@ -41,9 +49,25 @@ pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
         if let Some(health) = health.filter(|health| health.level() == Level::Problem) {
             problems.push(Problem {
                 service: service.name().to_owned(),
-                status: status(service, health),
+                status: health
+                    .foreign_writers
+                    .first()
+                    .cloned()
+                    .unwrap_or_else(|| status(service, health)),
             });
         }
     }
     problems
+}
+
+/// Returns a warning for each service of which the deployment had to kill a task.
+pub async fn kills(connection: &Connection, deployment: &Deployment) -> BTreeSet<String> {
+    if !deployment.applied.iter().any(|service| service.replaces_tasks) {
+        return BTreeSet::new();
+    }
+    let labels = [(STACK.to_owned(), deployment.stack.clone())].into();
+    let tasks = task::list(connection, Filters { labels, ..Default::default() }).await;
+    let since = system_time(deployment.submitted_at);
+    let recent = tasks.iter().flatten().filter(|task| status_time(task) >= since);
+    recent.filter_map(kill_warning).collect()
 }

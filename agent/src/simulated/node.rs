@@ -97,6 +97,18 @@ impl SimulatedNode {
         self.state.lock().interrupted.clone()
     }
 
+    /// Sends the stop signal to the container of a task, as a program beside the engine does.
+    pub fn signal(&self, id: TaskId) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        state.tasks.get_mut(&id).into_iter().for_each(|task| task.signal(now));
+        self.advance(&mut state, id, now);
+    }
+
+    /// Returns how many stop signals the container of a task has got, from the engine or from others.
+    pub fn signals(&self, id: TaskId) -> u8 {
+        self.state.lock().tasks.get(&id).map_or(0, |task| task.signals)
+    }
+
     /// Number of tasks in this state.
     pub fn count(&self, state: TaskState) -> usize {
         let all = self.state.lock();

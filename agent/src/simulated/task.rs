@@ -55,6 +55,8 @@ pub(super) struct SimulatedTask {
     pub lifecycle: Lifecycle,
     pub plan: Script,
     pub ran: Option<Ran>,
+    /// How many stop signals its container has got.
+    pub signals: u8,
     /// The current work and its end; without a time, it does not end by itself.
     doing: Option<(Work, Option<Instant>)>,
     /// Secrets and configs that it needs to start.
@@ -102,6 +104,7 @@ impl SimulatedTask {
             lifecycle: Lifecycle::new(state, task.desired_state()),
             plan,
             ran: None,
+            signals: 0,
             doing: None,
             needs: needs(task, container),
             refused: refused.or_else(|| lost(state)),
@@ -160,6 +163,18 @@ impl SimulatedTask {
         is_stopping.then(|| self.status(wall, Some((UNKNOWN_EXIT_CODE, String::new()))))
     }
 
+    /// Signals the container, as `docker stop` does. It exits after the time of a stop, and its
+    /// engine takes that for its own end.
+    pub fn signal(&mut self, now: Instant) {
+        if self.lifecycle.state() != TaskState::Running {
+            return;
+        }
+        self.signals = self.signals.saturating_add(1);
+        if self.signals == 1 {
+            self.doing = Some((Work::Run, Some(now + self.plan.stop)));
+        }
+    }
+
     /// Advances the task as far as possible.
     pub fn advance(&mut self, held: &Held, now: Instant, wall: SystemTime) -> Advanced {
         let before = self.lifecycle.state();
@@ -202,6 +217,7 @@ impl SimulatedTask {
             Some((doing, due)) if doing == work => due,
             _ => {
                 let started = self.lifecycle.state() >= TaskState::Starting;
+                self.signals = self.signals.saturating_add((started && work == Work::Stop).into());
                 let time = match work {
                     // There is nothing to stop yet.
                     Work::Stop if !started => Some(std::time::Duration::ZERO),

@@ -5,8 +5,9 @@
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
 //! one service gets one command after the other, `users` those of a deployer, `clones` those with
-//! a cloned machine, and `maintenance` those with new images and reboots. [`backups`] and
-//! [`releases`] have smaller worlds of their own, with `one_leader`.
+//! a cloned machine, `maintenance` those with new images and reboots, and `stops` those in which
+//! daemons stop containers. [`backups`] and [`releases`] have smaller worlds of their own, with
+//! `one_leader`.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
@@ -20,10 +21,12 @@ mod invariants;
 mod maintenance;
 mod one_leader;
 mod operator;
+mod pairs;
 mod plan;
 mod power_cuts;
 pub mod releases;
 mod rollouts;
+mod stops;
 pub mod timeline;
 mod users;
 mod world;
@@ -90,6 +93,7 @@ impl Simulation {
             // recovery.
             Scenario::Users => return users::run(self, plan.rng("users")),
             Scenario::Clones => return clones::run(self, plan),
+            Scenario::Stops => return stops::run(self, plan),
             Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {
                 self.run_with_faults(plan)?
             }

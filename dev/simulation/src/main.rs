@@ -88,6 +88,9 @@ struct Options {
     /// Simulate a clone of a worker or a manager, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "releases", "reference_size"])]
     clones: bool,
+    /// Simulate direct stops and stray containers, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "clones", "backups", "releases", "reference_size"])]
+    stops: bool,
     /// Simulate months of backups, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
     backups: bool,
@@ -107,6 +110,7 @@ impl Options {
             (self.https, "--https"),
             (self.maintenance, "--maintenance"),
             (self.clones, "--clones"),
+            (self.stops, "--stops"),
             (self.backups, "--backups"),
             (self.releases, "--releases"),
         ];
@@ -151,6 +155,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         Plan::with_maintenance
     } else if options.clones {
         Plan::with_clones
+    } else if options.stops {
+        Plan::with_stops
     } else {
         Plan::new
     };

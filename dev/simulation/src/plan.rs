@@ -44,6 +44,8 @@ pub(crate) enum Scenario {
     Maintenance,
     /// A worker or a manager is cloned, and both machines run.
     Clones,
+    /// Daemons stop the only task of a service, and containers that the user has started by hand.
+    Stops,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -199,6 +201,26 @@ impl Plan {
             operations: vec![Write, TransferLeadership],
             operation_interval: Duration::from_millis(500),
             faults: Vec::new(),
+            ..plan
+        }
+    }
+
+    /// A history in which daemons stop containers, whatever the seed.
+    pub fn with_stops(seed: u64) -> Plan {
+        use FaultKind::*;
+        let plan = Plan::with_faults(seed);
+        let rng = &mut plan.rng("stops plan");
+        let managers = pick(rng, &[1, 3]);
+        let faults: [&[FaultKind]; 3] = [&[], &[], &[Kill, Terminate, Partition, Stall]];
+        Plan {
+            scenario: Scenario::Stops,
+            managers,
+            spare_daemons: 0,
+            workers: managers,
+            duration: Duration::from_secs(120),
+            operations: Vec::new(),
+            faults: pick(rng, &faults).into(),
+            fault_interval: Duration::from_secs(10),
             ..plan
         }
     }

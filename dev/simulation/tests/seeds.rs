@@ -23,6 +23,12 @@ fn a_few_histories_of_clones_keep_all_rules() {
 }
 
 #[test]
+fn daemons_stop_tasks_and_strays_amid_faults() {
+    let text = run(&["--stops", "--seed", "1"]);
+    assert!(text.contains("is stopped directly") && text.contains("is killed"), "{text}");
+}
+
+#[test]
 fn a_few_histories_of_backups_keep_all_rules() {
     assert!(run(&["--backups", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
 }
@@ -86,6 +92,12 @@ mod slow {
     #[test]
     fn random_histories_of_clones_keep_all_rules() {
         let text = run(&["--clones", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
+        assert!(text.contains(" 0 failed"), "{text}");
+    }
+
+    #[test]
+    fn random_histories_of_stops_keep_all_rules() {
+        let text = run(&["--stops", "--first", "2", "--seeds", "100", "--cpu-time", "30"]);
         assert!(text.contains(" 0 failed"), "{text}");
     }
 

@@ -2,7 +2,7 @@
 //! if there is one. Each computer needs one reboot.
 
 use std::{
-    future::pending,
+    future::ready,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -12,20 +12,16 @@ use std::{
 
 use futures::FutureExt as _;
 use rand::{RngExt as _, rngs::StdRng};
-use skep_agent::link::{self, LinkConfig, REPORT_INTERVAL};
-use skep_ca::{PeerName, connect::Dial};
-use skep_client::containers::FrameSender;
+use skep_agent::link;
 use skep_proto::skep::{
-    ContainerAccess, MachineReport, NodeCommand, NodeReport, PairRequest, container_frame::Kind,
-    node_links_client::NodeLinksClient, pairing_client::PairingClient,
+    ContainerAccess, ContainerFailure, MachineReport, NodeCommand, NodeReport,
+    container_frame::Kind,
 };
-use tokio::{sync::watch, task::JoinHandle, time::sleep};
-use tonic::transport::Channel;
+use tokio::{sync::watch, task::JoinHandle};
+use tonic::Code;
 
 use crate::{
-    Simulation, Violation,
-    operator::calls::CALL_TIMEOUT,
-    timeline,
+    Simulation, Violation, pairs, timeline,
     world::{HostId, World},
 };
 
@@ -62,18 +58,10 @@ pub fn pair(simulation: &mut Simulation, managers: usize) -> Result<Vec<Computer
             has_command: Arc::default(),
         });
     let computers = Vec::from_iter(workers);
-    for (host, computer) in
-        computers.iter().filter_map(|computer| Some((computer.daemon?, computer)))
-    {
-        let request =
-            PairRequest { engine_node_id: computer.node_id.clone(), ..Default::default() };
-        let manager = simulation.world.machines[host].manager().expect("the swarm is formed");
-        let mut client = PairingClient::new(manager.local_service());
-        let answer =
-            simulation.ask(host, CALL_TIMEOUT, |_| async move { client.pair(request).await })?;
-        answer
-            .and_then(Result::ok)
-            .ok_or_else(|| violation!("setup: {} is not paired", computer.name))?;
+    for computer in &computers {
+        if let Some(host) = computer.daemon {
+            pairs::pair(simulation, host, &computer.node_id)?;
+        }
     }
     Ok(computers)
 }
@@ -116,41 +104,21 @@ impl Computer {
             ..Default::default()
         };
 
-        let ((sender, reports), has_command) = (watch::channel(report), self.has_command.clone());
+        let has_command = self.has_command.clone();
         let answer: link::Answer = Arc::new(move |command: NodeCommand, _, channel| {
             let is_reboot = command.machine.is_some_and(|command| command.run_id == run_id);
             has_command.fetch_or(is_reboot, Relaxed);
-            confirm(command, channel).boxed()
+            let result = match (command.machine, command.stop_seconds) {
+                (Some(_), _) => Kind::End(true),
+                // The engine stops all tasks here.
+                (_, Some(_)) => Kind::Failure(ContainerFailure {
+                    code: Code::FailedPrecondition.into(),
+                    ..Default::default()
+                }),
+                _ => return async {}.boxed(),
+            };
+            pairs::answer(&command, channel, ready(result))
         });
-        let links = match (machine.worker(), machine.daemon().and_then(|process| process.node())) {
-            (Some(worker), _) => worker.link(reports, answer, run_id).boxed(),
-            (_, Some(node)) => {
-                let dial = Arc::new(Dial::new(node.security().client_config(), PeerName::Manager));
-                link::run(
-                    node.watch_known_managers(),
-                    LinkConfig { dial, reports, answer, seed: run_id },
-                )
-                .boxed()
-            }
-            _ => return,
-        };
-
-        let repeat = async move {
-            loop {
-                sleep(REPORT_INTERVAL).await;
-                sender.send_modify(|_| {});
-            }
-        };
-        self.reporting = Some(machine.host.spawn(async { tokio::join!(links, repeat).0 }));
+        self.reporting = pairs::link(machine, watch::Sender::new(report), answer, run_id);
     }
-}
-
-async fn confirm(command: NodeCommand, channel: Channel) {
-    if command.machine.is_none() {
-        return;
-    }
-    let (output, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
-    let _input = NodeLinksClient::new(channel).answer(frames).await;
-    output.send(Kind::End(true)).await;
-    pending().await
 }

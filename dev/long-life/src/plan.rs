@@ -15,6 +15,7 @@ const LONG_FAULT_SECONDS: std::ops::RangeInclusive<u64> = 140..=220;
 const LONG_FAULT_SHARE: f64 = 0.15;
 /// The time between the stop of an engine and its start.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+const DOCKER_COMMANDS: usize = 50;
 
 /// One or more rounds that belong together.
 #[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
@@ -31,6 +32,30 @@ pub enum Scenario {
     Backup,
     /// IP forwarding is off for over two minutes
     Forwarding,
+    /// Docker's commands restart, stop, start, kill, pause and remove containers of tasks, 50 times
+    Containers,
+}
+
+/// A command of Docker for the container of a task.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Verb {
+    Restart,
+    Stop,
+    /// For a container that has exited.
+    Start,
+    Kill,
+    /// The container is resumed after a moment.
+    Pause,
+    Remove,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct DockerCommand {
+    pub verb: Verb,
+    /// The time since the previous command.
+    pub delay: Duration,
+    /// Chooses among the containers that exist then.
+    pub target: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -76,6 +101,7 @@ pub enum Round {
     FaultOnly(Fault),
     /// The blog's task is killed, and its successors exit, for over two minutes.
     BreakBlog,
+    Docker(Vec<DockerCommand>),
 }
 
 pub struct Plan {
@@ -166,7 +192,8 @@ impl Plan {
         let deploy = |release| Operation::Deploy(release, order);
         // A single machine has no target for a move or a drain.
         let operation = match self.rng.random_range(0..if self.machines == 1 { 30 } else { 40 }) {
-            0..5 => deploy(Release::Good),
+            0..2 => return self.queue_scenario(Scenario::Containers),
+            2..5 => deploy(Release::Good),
             5..8 => deploy(Release::Crashing),
             8..11 => deploy(Release::MissingImage),
             11 => {
@@ -205,12 +232,25 @@ impl Plan {
                 vec![Round::Operate(Operation::Prune(machine), Some(restart))]
             }
             Scenario::Backup => vec![self.with_fault(Operation::Backup)],
+            Scenario::Containers => {
+                vec![Round::Docker((0..DOCKER_COMMANDS).map(|_| self.docker_command()).collect())]
+            }
             Scenario::Forwarding => {
                 let length = Duration::from_secs(*LONG_FAULT_SECONDS.start());
                 vec![Round::FaultOnly(Fault::new(FaultKind::ForwardingOff, self.machine(), length))]
             }
         };
         self.queued.extend(rounds);
+    }
+
+    fn docker_command(&mut self) -> DockerCommand {
+        use Verb::*;
+        let verbs = [Restart, Stop, Start, Kill, Pause, Remove];
+        DockerCommand {
+            verb: verbs[self.rng.random_range(0..verbs.len())],
+            delay: Duration::from_millis(self.rng.random_range(0..4000)),
+            target: self.rng.random(),
+        }
     }
 
     fn machine(&mut self) -> usize {

@@ -28,6 +28,8 @@ pub enum Fact {
     /// The blog's tasks exit when they start.
     BlogIsBroken,
     Pruning,
+    /// Docker's commands end the containers of tasks.
+    DockerCommands,
     /// The last move, drain or backup has not succeeded.
     VolumeOperationFailed,
 }

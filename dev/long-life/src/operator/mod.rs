@@ -2,6 +2,7 @@
 
 mod blog_outage;
 mod checks;
+mod containers;
 mod operations;
 
 use std::{
@@ -83,6 +84,7 @@ impl<'a, 'm> Operator<'a, 'm> {
                     self.check_healing(fault.kind.name());
                 }
                 Round::BreakBlog => self.break_blog(),
+                Round::Docker(commands) => self.give_docker_commands(&commands)?,
             }
             self.check_rows();
             self.check_starts();

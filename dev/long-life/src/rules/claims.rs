@@ -195,7 +195,11 @@ fn was_true(claim: Claim, item: &Value, at: SystemTime, facts: &Facts, names: &N
         Claim::TasksKeepFailing => {
             let was_broken = services == [Service::Blog]
                 && facts.held(at, FAILURE_WINDOW, |fact| fact == Fact::BlogIsBroken);
-            were_short || was_broken || held_for_services(FAILURE_WINDOW, Fact::DeploymentFailed)
+            let were_ended = facts.held(at, FAILURE_WINDOW, |fact| fact == Fact::DockerCommands);
+            were_short
+                || was_broken
+                || were_ended
+                || held_for_services(FAILURE_WINDOW, Fact::DeploymentFailed)
         }
         Claim::SiteFails if is_about_wrong_port(item) => held(Fact::WrongPort),
         Claim::SiteFails if services == [Service::Proxy] => did_requests_fail,

@@ -6,8 +6,11 @@
 //! 3. No message says that something is wrong which is not: [`claims`].
 //! 4. No task starts with a release or a secret that is older than the last completed update,
 //!    unless the operator has rolled back: [`versions`].
+//! 5. No stop-first task starts while another container of its slot runs, and a container that was
+//!    started again is gone within 10 s: [`containers`].
 
 pub mod claims;
+pub mod containers;
 pub mod outages;
 pub mod versions;
 

@@ -16,8 +16,8 @@ use crate::{packages, requirements::report_skipped, skepd_process::Skepd};
 /// Names a folder with `RELEASE/skepd-x86_64-linux.xz` and `RELEASE/skep-x86_64-linux.xz`.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
 /// The releases, oldest first. One that only `SKEP_TEST_RELEASED` has counts as newer than these.
-const ORDER: [&str; 7] =
-    ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7", "af160687"];
+const ORDER: [&str; 8] =
+    ["2727fe7", "2c7079a", "0ce8e15", "dbdec68", "77de5bd", "1cac41c7", "af160687", "c0604c8a"];
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
 /// The state that a released version stored, and the output of its commands about that state.
@@ -149,6 +149,11 @@ impl ReleasedState {
     /// Whether the release stores the variables of projects.
     pub fn has_variables(&self) -> bool {
         self.file("open", "env.txt").exists()
+    }
+
+    /// Whether the release stores the origins of values, holders' labels and SSH addresses.
+    pub fn has_origins(&self) -> bool {
+        self.recorded("open", "service.json").contains("home_vpn")
     }
 
     /// Replaces `state` by one of its state folders.

@@ -1,4 +1,4 @@
-//! One machine under the units: upgrades from 0.5.0 and 0.7.0, and the life of an application.
+//! One machine under the units: upgrades from 0.5.0 and 0.8.0, and the life of an application.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 const RELEASE_0_5: &str = "77de5bd";
-const RELEASE_0_7: &str = "af160687";
+const RELEASE_0_8: &str = "c0604c8a";
 const READY: &str = "one:Ready:Leader";
 const CONTAINERS: &str = "docker --context default ps -q | sort";
 const SHOP: &str = "curl -s -m 5 192.0.2.1:8080";
@@ -52,7 +52,7 @@ fn a_project_and_a_backup_of_the_last_release_work_after_the_upgrade() {
     let lab = Lab::new("project");
     let guest = lab.start("one", 1);
     prepare(&guest);
-    upload_packages(&guest, RELEASE_0_7);
+    upload_packages(&guest, RELEASE_0_8);
 
     lab.step("project and backup with the release");
     start_released_swarm(&guest);

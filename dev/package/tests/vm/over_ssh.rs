@@ -17,8 +17,8 @@ use crate::{
     support::packages,
 };
 
-/// 0.7.0
-const RELEASE: &str = "af160687";
+/// 0.8.0
+const RELEASE: &str = "c0604c8a";
 const PASSWORD: &str = "open sesame";
 const CONTAINERS: &str = "docker ps --quiet | sort";
 const VISIT_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,7 +44,7 @@ fn three_bare_machines_get_a_site_and_an_upgrade() {
     };
     let show = |script: &str| println!("{}", laptop(&format!("exec 2>&1; {script}")).unwrap());
     show(&format!(
-        "mkdir old; mv {} old/skep_0.7.0_amd64.deb; cd old; sha256sum *.deb > SHA256SUMS",
+        "mkdir old; mv {} old/skep_0.8.0_amd64.deb; cd old; sha256sum *.deb > SHA256SUMS",
         released.display()
     ));
     guests.iter().for_each(remove_docker);

@@ -140,6 +140,11 @@ async fn a_start_continues_through_the_upgrade_from_0_7() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_start_continues_through_the_upgrade_from_0_8() {
+    upgrade_from("c0604c8a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_finds_a_task_whose_start_an_older_release_has_interrupted() {
     let Some(release) = release("1cac41c7") else { return };
     let Some(machines) = Machine::start_stock_swarm(1).await else { return };

@@ -3,9 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
+use skep_objects::{
+    holder::{Fields, owner_of},
+    names,
+};
 use skep_proto::{
-    skep::{DaemonState, VolumePin, pinned_data::State},
-    swarmkit::ListResourcesRequest,
+    skep::{
+        DaemonState, GetProjectRequest, VolumePin, deployments_client::DeploymentsClient,
+        pinned_data::State,
+    },
+    swarmkit::{ListResourcesRequest, ListServicesRequest},
 };
 use skep_testkit::{
     described::{Described, differences},
@@ -219,6 +226,35 @@ async fn released_variables_are_kept() {
         manager.wait_until_active().await.unwrap();
         let list = ["env", "ls", "--project-name", "wiki", "--show-values"];
         assert_eq!(Client::Current.run(&manager, &list, ""), release.recorded("open", "env.txt"));
+    }
+}
+
+/// The labels of `home` and the SSH address are also in the recorded output, which other tests
+/// compare. Here the code that acts on them reads them.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_origins_holders_and_ssh_addresses_are_kept() {
+    let releases = Vec::from_iter(states().into_iter().filter(ReleasedState::has_origins));
+    assert!(!releases.is_empty());
+    for release in releases {
+        let manager = open(&release, "open").await;
+        manager.wait_until_active().await.unwrap();
+
+        let request = GetProjectRequest { stack: "home".into(), ..Default::default() };
+        let project = DeploymentsClient::new(manager.channel()).get_project(request).await;
+        let inputs = project.unwrap().into_inner().record.unwrap().inputs;
+        let key = inputs.iter().find(|input| input.name == "KEY").unwrap();
+        assert!(key.digest != 0 && key.origins.len() == 1, "{inputs:?}");
+
+        let listed = manager.control_client().list_services(ListServicesRequest::default()).await;
+        let services = listed.unwrap().into_inner().services;
+        let service = |name| services.iter().find(|it| names::service(it) == name).unwrap();
+        assert_eq!(owner_of(service("home_guest")).as_deref(), Some("home_vpn"));
+        let vpn = service("home_vpn").spec.as_ref().unwrap();
+        assert_eq!(Fields::of(vpn.task.as_deref()).unwrap().host_config["Privileged"], true);
+
+        let skep = |words: &[&str]| Client::Current.run(&manager, words, "");
+        assert!(skep(&["service", "inspect", "home_vpn"]).contains("127.0.0.1:8090:80"));
+        assert!(skep(&["node", "inspect", "worker-1"]).contains("ssh://root@worker-1"));
     }
 }
 

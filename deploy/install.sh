@@ -4,7 +4,10 @@
 #
 #   sh install.sh [--with-docker] ADDRESS    the manager and the client, and Docker if it is missing; needs root
 #   sh install.sh --client ADDRESS [FOLDER]  only the client, into FOLDER or /usr/local/bin
+#
+# It must also run with the programs of uutils and of BusyBox, which lack some of GNU's options. BusyBox may lack `install`.
 set -eu
+umask 022
 
 fail() {
   echo "install.sh: $*" >&2
@@ -16,7 +19,7 @@ copy() {
   case $address in
     https://*) curl --fail --silent --show-error --location --proto =https --output "$work/$1" --url "$address/$1" ;;
     *://*) curl --fail --silent --show-error --location --output "$work/$1" --url "$address/$1" ;;
-    *) install -m 644 "$address/$1" "$work/$1" ;;
+    *) cat < "$address/$1" > "$work/$1" ;;
   esac
 }
 
@@ -37,13 +40,19 @@ fetch() {
   file=$work/$name
 }
 
+# Copies the program $1 to $2, and creates the folder of that.
+copy_program() {
+  mkdir -p "${2%/*}"
+  cp "$1" "$2"
+  chmod 755 "$2"
+}
+
 install_client() {
   fetch "skep-client-$version-linux-$architecture-glibc$version\.tar\.gz" ||
     fail "the release has no client for $architecture"
   tar -C "$work" -xzf "$file" skep
-  mkdir -p "$1"
   # A client that cannot run here must not replace one that can.
-  install -m 755 "$work/skep" "$1/.skep.new"
+  copy_program "$work/skep" "$1/.skep.new"
   if ! "$1/.skep.new" --version; then
     rm "$1/.skep.new"
     fail "this client does not run here; build the release with 'cargo packages --portable'"
@@ -64,7 +73,7 @@ wait_for_daemon() {
 # installed ones, because the temporary folder may forbid running them.
 check_programs() {
   for program in skepd skep; do
-    install -D -m 755 "$work/files$1/$program" "$1/.$program.new"
+    copy_program "$work/files$1/$program" "$1/.$program.new"
     status=0
     "$1/.$program.new" --version > /dev/null || status=$?
     rm "$1/.$program.new"
@@ -101,8 +110,14 @@ install_docker() {
   apt_install "$@"
 }
 
+# Copies the unpacked files. Each is replaced in one step, and existing folders keep their owners and modes.
 install_archive() {
-  tar -C / --no-overwrite-dir -xzf "$file"
+  (cd "$work/files" && find . -type f) | while IFS= read -r path; do
+    target=${path#.}
+    mkdir -p "${target%/*}"
+    cp "$work/files$target" "$target.new"
+    mv -f "$target.new" "$target"
+  done
   systemctl daemon-reload
   if systemctl --quiet is-active skepd; then
     # A restart may need the unlock key, and only one manager at a time should restart.
@@ -139,7 +154,7 @@ install_all() {
     fail "Skep is installed as a Debian package, and the release has none for this machine"
   elif fetch "skep-$version-linux-$architecture-glibc$version\.tar\.gz"; then
     mkdir "$work/files"
-    tar -C "$work/files" -xzf "$file" usr/local/bin
+    tar -C "$work/files" -xzf "$file"
     check_programs /usr/local/bin
     install_docker
     install_archive

@@ -9,7 +9,7 @@ if [ -n "$namespace" ] && [ ! -e "$namespace" ]; then exit 0; fi
 
 connect() {
   # shellcheck disable=SC2016 # The inner shell expands it.
-  if error=$(${namespace:+nsenter --net="$namespace"} timeout 5 bash -c ': < "/dev/tcp/$0"' "$1" 2>&1); then
+  if error=$(${namespace:+nsenter -n"$namespace"} timeout 5 bash -c ': < "/dev/tcp/$0"' "$1" 2>&1); then
     echo "$1 open"
   else
     case $error in

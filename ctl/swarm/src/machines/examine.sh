@@ -21,7 +21,8 @@ if has docker || has dockerd; then
   format='{{.ServerVersion}},{{.LiveRestoreEnabled}},{{.Swarm.LocalNodeState}}'
   echo "docker=$(timeout 60 docker --host unix:///var/run/docker.sock info --format "$format" 2> /dev/null)"
 fi
-ss -Hltn 2> /dev/null | while read -r _ _ _ address _; do echo "listening=${address##*:}"; done
+# Not every machine has `ss`. The state 0A is LISTEN, and ports are hexadecimal.
+grep -hs ' 0A ' /proc/net/tcp /proc/net/tcp6 | while read -r _ address _; do echo "listening=$((0x${address##*:}))"; done
 
 if [ -n "$1" ]; then
   if sums=$(curl --fail --silent --show-error --location --proto =https --max-time 60 --url "$1/SHA256SUMS" 2>&1); then

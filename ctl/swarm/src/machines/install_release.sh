@@ -9,7 +9,8 @@ address=${1:-$upload}
 shift
 
 # With its output in a file, the installation runs to its end also if the connection is lost.
-flock --close /run/skep-install.lock sh "$upload/install.sh" "$@" "$address" > "$upload/log" 2>&1 < /dev/null || {
+# A daemon that it starts must not inherit the lock.
+{ flock 9 && sh "$upload/install.sh" "$@" "$address" 9>&-; } > "$upload/log" 2>&1 < /dev/null 9> /run/skep-install.lock || {
   tail -n 10 "$upload/log"
   exit 1
 }

@@ -7,6 +7,13 @@ previous=/var/cache/skep/skepd.previous
 log=$(mktemp)
 trap 'cat "$log"; rm "$log"' EXIT
 
+# Replaces the program $2 by a copy of $1, in one step. The `install` of uutils refuses a deleted program as its source.
+copy_program() {
+  cat "$1" > "$2.new"
+  chmod 755 "$2.new"
+  mv -f "$2.new" "$2"
+}
+
 start() {
   systemctl restart skepd 9>&- || return 1
   for _ in $(seq 120); do
@@ -24,14 +31,14 @@ start() {
 {
   flock 9
   mkdir -p "${previous%/*}"
-  install -m 755 "/proc/$(systemctl show --value --property=MainPID skepd.service)/exe" "$previous"
+  copy_program "/proc/$(systemctl show --value --property=MainPID skepd.service)/exe" "$previous"
   if start; then
     systemctl try-restart skep-dashboard 9>&- || true
     exit 0
   fi
 
   journalctl --unit=skepd --lines=5 --output=cat || true
-  install -m 755 "$previous" "$(command -v skepd)"
+  copy_program "$previous" "$(command -v skepd)"
   if start; then exit 3; fi
   exit 4
 } > "$log" 2>&1 9> /run/skep-install.lock

@@ -15,8 +15,9 @@ use tempfile::TempDir;
 
 use crate::docker::machines::machine::Machine;
 
-const SCRIPTS: [(&str, &str); 3] = [
+const SCRIPTS: [(&str, &str); 4] = [
     ("set_up", include_str!("set_up.sh")),
+    ("replace_programs", include_str!("replace_programs.sh")),
     ("ssh", include_str!("ssh.sh")),
     ("systemctl", include_str!("systemctl.sh")),
 ];
@@ -57,6 +58,13 @@ impl Lab<'_> {
     /// The laptop's folder, which the machines also see.
     pub fn folder(&self) -> &str {
         self.folder.path().to_str().unwrap()
+    }
+
+    /// Gives all machines the programs of `uutils` or `busybox` in place of GNU's.
+    pub fn replace_programs(&self, by: &str) {
+        for machine in self.machines {
+            machine.sh(&format!("bash {}/replace_programs {by}", self.folder()));
+        }
     }
 
     /// Writes the release `old`.

@@ -2,10 +2,11 @@
 //! A script stands in for systemd; the tests in virtual machines have the real one, and apt.
 
 pub mod lab;
+mod other_programs;
 
 use std::path::Path;
 
-use skep_proto::version::CURRENT;
+use skep_proto::version::{CURRENT, OLDEST_SUPPORTED};
 use skep_testkit::released::previous_release;
 
 use self::lab::Lab;
@@ -117,7 +118,12 @@ async fn each_obstacle_leaves_the_machine_unchanged() {
     // The machine leaves, and nobody removes its node.
     lab.laptop(&format!("skep node demote {}", second.host().name()));
     second.sh_until("skep swarm leave && echo is out", "is out");
-    lab.release("older", "0.7.0", Path::new(env!("CARGO_BIN_EXE_skepd")), "");
+    lab.release(
+        "older",
+        &format!("{OLDEST_SUPPORTED}.0"),
+        Path::new(env!("CARGO_BIN_EXE_skepd")),
+        "",
+    );
     let command = format!("{} --release older", add("root", 1));
     refused(1, &command, &["the swarm runs the newer", "still has a node"]);
     let advice =

@@ -19,6 +19,7 @@ mod pipeline;
 mod ports;
 mod probes;
 mod releases;
+mod rolling_upgrade;
 mod strays;
 
 use std::{path::Path, thread};

@@ -24,7 +24,7 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before the next attempt doubles from the first value to the second.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
-/// The delay for a stock or older manager, which may be replaced.
+/// The delay for a stock manager, which may be replaced.
 const UNSUPPORTED_DELAY: Duration = Duration::from_secs(30);
 
 /// Answers a call of the manager at an address, to which the link has this channel. The future is

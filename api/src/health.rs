@@ -21,8 +21,6 @@ pub const LEARNERS: &str = "skep.v1.RaftLearners";
 /// Checked before the write of a user who is no administrator: all members must enforce the rights
 /// of users.
 pub const USERS: &str = "skep.v1.Users";
-/// Checked by managers of 0.7 before they withdraw an exception.
-pub const WITHDRAWALS: &str = "skep.v1.BlockedSpecs";
 /// The service name that stands for the whole manager in a health check.
 pub const OVERALL: &str = "";
 /// Checked on the control socket.
@@ -37,15 +35,9 @@ pub struct Health {
 
 impl Health {
     /// Creates the health states of the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`,
-    /// `"skep.v1.Users"`, `"skep.v1.BlockedSpecs"` and `""`, all serving.
+    /// `"skep.v1.Users"` and `""`, all serving.
     pub fn remote() -> Self {
-        Self::of([
-            (RAFT, true),
-            (LEARNERS, true),
-            (USERS, true),
-            (WITHDRAWALS, true),
-            (OVERALL, true),
-        ])
+        Self::of([(RAFT, true), (LEARNERS, true), (USERS, true), (OVERALL, true)])
     }
 
     /// Creates the health states of the control socket: `"ControlAPI"`, serving.

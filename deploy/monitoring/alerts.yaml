@@ -20,7 +20,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the manager {{ $labels.instance }} reports no current findings"
-          description: "Run `skep doctor` there. Managers report findings from version 0.8.0 on."
+          description: "Run `skep doctor` there."
       # The other rules cover what `skep doctor` on a manager does not see.
       - alert: SkepDown
         expr: up{job="skep"} == 0

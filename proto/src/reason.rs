@@ -1,8 +1,8 @@
 //! The typed reasons that travel with a gRPC status, for the errors on which a program acts.
 //!
 //! A status code is too coarse for that, and a message is written for people and may be reworded.
-//! Stock managers and the previous release send no reason, so [`Reason::of`] also knows their
-//! messages. They search for the same words in our messages, so senders must keep those words.
+//! Stock managers send no reason, so [`Reason::of`] also knows their messages. They search for the
+//! same words in our messages, so senders must keep those words.
 
 use tonic::{Code, Status, metadata::MetadataValue};
 
@@ -87,21 +87,19 @@ pub fn status(code: Code, message: impl Into<String>, reason: Option<Reason>) ->
     }
 }
 
-/// Recognizes the messages of stock managers and of the previous release.
+/// Recognizes the messages of stock managers, and the refusals of the store and of raft.
 fn of_message(code: Code, message: &str) -> Option<Reason> {
-    const NOT_LEADER_ENDINGS: [&str; 4] = [
+    // Some services pass these on as text, also in the previous release.
+    const NOT_LEADER_ENDINGS: [&str; 3] = [
         "this manager is not the leader of the raft group",
         "the write was built on one that was refused; try again",
         "this manager is shutting down",
-        "this manager does not lead any more",
     ];
     let has = |words| message.contains(words);
 
     Some(match code {
-        _ if has("may or may not have been") => Reason::OutcomeUnknown,
         _ if has("update out of sequence") => Reason::VersionConflict,
         _ if has("warning: incomplete log stream.") => Reason::IncompleteLogs,
-        _ if message.starts_with("This node is not a swarm manager") => Reason::NotManager,
         Code::Unavailable if NOT_LEADER_ENDINGS.iter().any(|end| message.ends_with(end)) => {
             Reason::NotLeader
         }
@@ -119,9 +117,6 @@ fn of_message(code: Code, message: &str) -> Option<Reason> {
         Code::PermissionDenied if has("was removed from swarm") => Reason::NodeRemoved,
         Code::NotFound if has("not found when attempting to renew") => Reason::UnknownNode,
         Code::InvalidArgument if has("A valid join token is necessary") => Reason::NeedsJoinToken,
-        Code::Unavailable if has("at the address it gave") => Reason::JoinerUnreachable,
-        Code::FailedPrecondition if has("skepd there is not connected") => Reason::NodeUnreachable,
-        Code::Unavailable if has("does not answer; check the node") => Reason::NodeUnreachable,
         _ => return None,
     })
 }

@@ -7,7 +7,7 @@ use std::fmt;
 pub const CURRENT: &str = env!("CARGO_PKG_VERSION");
 
 /// The oldest release whose programs work with this one: the release before it.
-pub const OLDEST_SUPPORTED: Release = Release { major: 0, minor: 7 };
+pub const OLDEST_SUPPORTED: Release = Release { major: 0, minor: 8 };
 
 /// The metadata key with the sender's version. Stock Docker and releases before 0.8 do not send it.
 pub const HEADER: &str = "skep-version";
@@ -20,9 +20,6 @@ pub struct Release {
 }
 
 impl Release {
-    /// The first release with holders, and with ports on one address.
-    pub const WITH_HOLDERS: Release = Release { major: 0, minor: 8 };
-
     /// Reads the start of a version such as `0.8.1`.
     pub fn parse(version: &str) -> Option<Release> {
         let mut parts = version.split('.');
@@ -39,15 +36,20 @@ impl fmt::Display for Release {
 /// A program of a release before [`OLDEST_SUPPORTED`]. Its text follows the name of that program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooOld {
-    /// `None` if the program is too old to report its version.
-    pub release: Option<Release>,
+    /// `None` if the program does not send [`HEADER`].
+    release: Option<Release>,
+}
+
+impl TooOld {
+    /// A program that is known to be Skep, and does not send [`HEADER`].
+    pub const WITHOUT_HEADER: TooOld = TooOld { release: None };
 }
 
 impl fmt::Display for TooOld {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.release {
             Some(release) => write!(f, "runs Skep {release}")?,
-            None => write!(f, "runs an early release of Skep")?,
+            None => write!(f, "runs Skep 0.7 or older")?,
         }
         write!(f, ", but {CURRENT} works only with {OLDEST_SUPPORTED} or newer")
     }
@@ -87,7 +89,7 @@ mod tests {
         for version in [CURRENT, &format!("{OLDEST_SUPPORTED}.0"), "0.100.0", "10.0.0", ""] {
             assert_eq!(check(version), Ok(()), "{version}");
         }
-        let refusal = check("0.6.9").unwrap_err().to_string();
-        assert!(refusal.starts_with("runs Skep 0.6, but "), "{refusal}");
+        let refusal = check("0.7.9").unwrap_err().to_string();
+        assert!(refusal.starts_with("runs Skep 0.7, but "), "{refusal}");
     }
 }

@@ -149,7 +149,7 @@ impl<S> Gateway<S> {
             }
         };
 
-        versions::check_caller(request.headers())?;
+        versions::check_caller(self.listener, route.method.path, request.headers())?;
         metadata::strip(request.headers_mut());
         request.extensions_mut().insert(caller);
         Ok(route)

@@ -13,7 +13,7 @@ use skep_raft::{Member, MembershipError, RaftId};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{RaftServices, clones};
-use crate::{Caller, ManagerProcess};
+use crate::{Caller, ManagerProcess, versions};
 
 /// SwarmKit's error if leadership was lost before or during a change.
 const LOST_LEADERSHIP: &str = "raft: failed to process the request: node lost leader status";
@@ -25,9 +25,7 @@ impl RaftMembership for RaftServices {
         let caller = caller(&request)?;
         let addr = joiners_addr(&request.get_ref().addr, caller.remote_ip())?;
 
-        if !request.metadata().contains_key(skep_proto::version::HEADER) {
-            receiver.transport.check_joiner(&addr).await?;
-        }
+        versions::check_joiner(receiver.pool(), &addr, request.metadata()).await?;
         // The node's ID is that of its certificate, so a node can add only itself.
         let (_, members) = receiver.port.group();
         let present = members.by_node(&caller.node_id);

@@ -1,14 +1,13 @@
 //! Skep's `RaftStream` service: frames of raft messages, passed to the node as they arrive.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt as _};
 use skep_proto::skep::{RaftFrame, RaftFrameAck, raft_stream_server::RaftStream};
-use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 
 use super::{RaftServices, receiver::Receiver};
-use crate::{Caller, versions};
+use crate::versions;
 
 #[async_trait]
 impl RaftStream for RaftServices {
@@ -19,11 +18,7 @@ impl RaftStream for RaftServices {
         request: Request<Streaming<RaftFrame>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let receiver = self.receiver()?;
-        let node_id = request.extensions().get::<Caller>().map(|caller| caller.node_id.clone());
-        let metadata = request.metadata().clone();
-        let limit =
-            receiver.transport.check_sender(&node_id.unwrap_or_default(), &metadata).await?;
-        let stop = end_of_stream(self.stop.clone(), limit);
+        let stop = self.stop.clone().cancelled_owned();
         let acks = stream::try_unfold(
             (request.into_inner(), receiver),
             |(mut frames, receiver)| async move {
@@ -38,14 +33,6 @@ impl RaftStream for RaftServices {
             },
         );
         Ok(versions::with_version(Response::new(acks.take_until(stop).boxed())))
-    }
-}
-
-/// Resolves when the services stop, or after `limit`.
-async fn end_of_stream(stop: CancellationToken, limit: Option<Duration>) {
-    match limit {
-        Some(limit) => tokio::time::timeout(limit, stop.cancelled()).await.unwrap_or_default(),
-        None => stop.cancelled().await,
     }
 }
 

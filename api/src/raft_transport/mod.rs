@@ -15,7 +15,6 @@ pub(crate) mod presence;
 mod probe;
 mod refusal;
 mod reports;
-mod senders;
 mod swarmkit;
 
 use std::{

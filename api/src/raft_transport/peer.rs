@@ -307,7 +307,7 @@ impl Peer {
     ) -> SendEnd {
         let link = Link::new();
         let frames = Frames::new(self.outbox.clone(), link.clone());
-        let mut client = RaftStreamClient::new(channel.clone());
+        let mut client = RaftStreamClient::new(channel);
         let opening = tokio::time::timeout(SEND_TIMEOUT, client.exchange(frames)).await;
         let (metadata, mut acks, _) = match opening {
             Ok(Ok(acks)) => acks.into_parts(),
@@ -316,7 +316,7 @@ impl Peer {
             Err(_) => return SendEnd::Failed(Status::unavailable("no answer from the peer")),
         };
 
-        if let Err(status) = versions::check_peer(channel, &self.addr(), &metadata).await {
+        if let Err(status) = versions::check_peer(&self.addr(), &metadata) {
             return SendEnd::Failed(status);
         }
         link.accept();

@@ -84,7 +84,7 @@ pub(super) const SERVICES: &[Service] = &[
     service("skep.v1.Containers", CLIENTS_ONLY),
     service("skep.v1.Daemon", CLIENTS_ONLY),
     Service {
-        // Any manager validates a stack, also while a stock or older one leads.
+        // Any manager validates a stack, also while a stock one leads.
         exceptions: &[("PlanDeployment", ANY_MANAGER)],
         repeatable: &["ClearDeployments", "Get*", "SetVariables", "Wait*"],
         ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)

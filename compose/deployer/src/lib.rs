@@ -5,7 +5,7 @@
 //! time: each of its steps returns the next writes. All that it needs to continue is stored, and a
 //! write is decided from what is there, so it can be stopped and replaced at any time.
 //!
-//! The leader applies the writes in transactions. Under a stock or older leader, the command line
+//! The leader applies the writes in transactions. Under a stock leader, the command line
 //! lists the objects, runs the same code, and sends the writes through the Control service.
 
 #![forbid(unsafe_code)]

@@ -96,16 +96,6 @@ pub fn stock_manager(tables: &Tables) -> Option<&Node> {
     managers.find(|node| is_engine(node))
 }
 
-/// Returns a manager that would ignore the labels for holders and for ports on one address.
-pub fn manager_without_holders(tables: &Tables) -> Option<&Node> {
-    let is_older = |node: &Node| {
-        let release = skep_version(node).and_then(version::Release::parse);
-        release.is_some_and(|release| release < version::Release::WITH_HOLDERS)
-    };
-    let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);
-    managers.find(|node| is_engine(node) || is_older(node))
-}
-
 /// Fails if the node has last reported a release of Skep that is too old.
 pub fn check_version(node: &Node) -> Result<(), TooOld> {
     skep_version(node).map_or(Ok(()), version::check)

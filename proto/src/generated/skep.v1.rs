@@ -1272,7 +1272,7 @@ pub struct AcmeAccount {
     /// PKCS #8.
     #[prost(bytes = "bytes", tag = "6")]
     pub key: ::prost::bytes::Bytes,
-    /// The ID of the key for external account binding that the account was created with. Older leaders drop it.
+    /// The ID of the key for external account binding that the account was created with.
     #[prost(string, tag = "7")]
     pub binding_id: ::prost::alloc::string::String,
 }
@@ -1365,7 +1365,7 @@ pub struct SiteCertificate {
     /// Why the leader's own request for the name did not reach a proxy.
     #[prost(string, tag = "16")]
     pub check_problem: ::prost::alloc::string::String,
-    /// Since when the CA or the DNS provider has asked to try again later. Older leaders drop it.
+    /// Since when the CA or the DNS provider has asked to try again later.
     #[prost(int64, tag = "17")]
     pub busy_since: i64,
 }
@@ -1612,8 +1612,7 @@ pub struct ProxyCommand {
     /// If it is set, the node only connects to this IP:PORT from the first container. It fails with ABORTED if it cannot.
     #[prost(string, tag = "4")]
     pub probe_address: ::prost::alloc::string::String,
-    /// Identifies the checks. A node that has others fails with NOT_FOUND, and gets them with the file. Empty from older
-    /// leaders.
+    /// Identifies the checks. A node that has others fails with NOT_FOUND, and gets them with the file.
     #[prost(bytes = "bytes", tag = "5")]
     pub checks_digest: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "6")]
@@ -1623,7 +1622,7 @@ pub struct ProxyCommand {
     pub checked_container_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "8")]
     pub checked_port: u32,
-    /// The port of the machine that leads to checked_port. 0 from older leaders, and if the swarm has chosen it.
+    /// The port of the machine that leads to checked_port. 0 if the swarm has chosen it.
     #[prost(uint32, tag = "9")]
     pub checked_published_port: u32,
 }
@@ -2355,7 +2354,7 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         project_record::Place,
     >,
-    /// The variables that had a value, each with the file that gave it. Programs of 0.7 keep this field, but drop `inputs`.
+    /// Written before 0.9: the variables that had a value, each with the file that gave it. Read only without `inputs`.
     #[prost(btree_map = "string, string", tag = "5")]
     pub variables: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -2673,7 +2672,7 @@ pub struct VolumeFiles {
     /// Not 0 if a client of 0.6 has copied data into it with --seed.
     #[prost(fixed64, tag = "7")]
     pub seed_checkout: u64,
-    /// What the project mounts of it, by the path in the volume. Clients before 0.7 do not set it.
+    /// What the project mounts of it, by the path in the volume. Empty in lists that were stored before 0.7.
     #[prost(btree_map = "string, message", tag = "8")]
     pub paths: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -2830,7 +2829,7 @@ pub struct ProjectNetwork {
     /// The project's own one, or a free one. Empty if all are taken.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// How many the proxy has. One of 0.7 has none.
+    /// How many the proxy has. One that 0.7 has deployed has none.
     #[prost(uint32, tag = "2")]
     pub count: u32,
     /// Whether Skep's proxy is deployed.
@@ -2882,7 +2881,7 @@ pub struct MergeFilesRequest {
     /// A request without this message is incomplete.
     #[prost(bool, tag = "7")]
     pub is_end: bool,
-    /// Whether the nodes only keep the content, for a later deployment. It needs `dry_run`, which is all that older leaders do.
+    /// Whether the nodes only keep the content, for a later deployment. It needs `dry_run`.
     #[prost(bool, tag = "8")]
     pub is_staged: bool,
 }
@@ -2902,7 +2901,7 @@ pub struct MergedFiles {
     /// The paths whose content was not sent, and that the node has not kept.
     #[prost(string, repeated, tag = "5")]
     pub unavailable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether all nodes have staged the content. Those before 0.7 cannot.
+    /// Whether all nodes have staged the content.
     #[prost(bool, tag = "6")]
     pub is_staged: bool,
 }
@@ -3152,7 +3151,7 @@ pub struct DrillResult {
     /// From the beginning of the download until the check has succeeded.
     #[prost(uint64, tag = "3")]
     pub restore_millis: u64,
-    /// Whether the transfer has the data of loaded_path. Nodes before 0.7 ignore that field.
+    /// Whether the transfer has the data of loaded_path.
     #[prost(bool, tag = "4")]
     pub is_loaded: bool,
     /// Whether the service does not start alone, so that the drill has only shown that its files restore.
@@ -3220,8 +3219,7 @@ pub struct VolumePin {
     /// Set while no task may use the volume.
     #[prost(message, optional, tag = "6")]
     pub lock: ::core::option::Option<VolumeLock>,
-    /// Not set until the volume has been seen with data. A leader of version 0.4 drops it when it
-    /// changes the pin; the node's mark then restores it.
+    /// Not set until the volume has been seen with data. If a stored pin lacks it, the node's mark restores it.
     #[prost(message, optional, tag = "7")]
     pub data: ::core::option::Option<PinnedData>,
     /// The version of the store at which the data was last replaced, as by a restore; or 0.
@@ -3635,7 +3633,7 @@ pub struct KeptData {
     /// The engine's volume that has the data.
     #[prost(string, tag = "8")]
     pub docker_volume: ::prost::alloc::string::String,
-    /// The stack or Compose project in the labels of the volume. Empty from older nodes.
+    /// The stack or Compose project in the labels of the volume.
     #[prost(string, tag = "12")]
     pub stack: ::prost::alloc::string::String,
     /// The manager sets the remaining fields.
@@ -3837,7 +3835,7 @@ pub struct VolumeChange {
     /// What the node keeps of a removed volume.
     #[prost(message, optional, tag = "3")]
     pub kept: ::core::option::Option<KeptData>,
-    /// Confirms purge, which older managers ignore.
+    /// Confirms purge.
     #[prost(bool, tag = "4")]
     pub is_purged: bool,
 }
@@ -3913,10 +3911,6 @@ pub struct UploadVolumeRequest {
 pub struct UploadVolumeResponse {
     #[prost(uint64, tag = "1")]
     pub transfer_id: u64,
-    /// Whether the node has applied the options about folders, and verified the checksum if there is
-    /// one. False if the manager or the node is older.
-    #[prost(bool, tag = "2")]
-    pub is_checked: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreVolumeRequest {
@@ -4358,13 +4352,13 @@ pub struct VolumeFacts {
     /// The running containers that use it, and are not tasks.
     #[prost(string, repeated, tag = "8")]
     pub other_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether the node keeps data that is replaced or removed. False in older versions.
+    /// Whether the node keeps data that is replaced or removed.
     #[prost(bool, tag = "9")]
     pub keeps_data: bool,
     /// What it keeps of this volume, the newest first.
     #[prost(message, repeated, tag = "10")]
     pub kept: ::prost::alloc::vec::Vec<KeptData>,
-    /// Those of the tasks that mount it, also of ended ones. Older versions do not set it.
+    /// Those of the tasks that mount it, also of ended ones.
     #[prost(message, repeated, tag = "20")]
     pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
     /// Like other_containers, but not running.
@@ -4402,7 +4396,7 @@ pub struct ReportedVolume {
     /// Not set until it is measured.
     #[prost(uint64, optional, tag = "2")]
     pub size_bytes: ::core::option::Option<u64>,
-    /// False in older versions, and if the data is not in the engine's folder.
+    /// False if the data is not in the engine's folder.
     #[prost(bool, tag = "3")]
     pub can_have_mark: bool,
     #[prost(message, optional, tag = "4")]
@@ -5004,16 +4998,16 @@ pub struct NodeReport {
     /// Why there are no samples.
     #[prost(string, tag = "4")]
     pub problem: ::prost::alloc::string::String,
-    /// Of the folder with the images, which may be the same. Older versions do not set it.
+    /// Of the folder with the images, which may be the same.
     #[prost(message, optional, tag = "5")]
     pub image_disk: ::core::option::Option<DiskSpace>,
-    /// Not set by older versions, and until the node has listed them.
+    /// Not set until the node has listed them.
     #[prost(message, optional, tag = "6")]
     pub volumes: ::core::option::Option<VolumeReport>,
-    /// Of the running tasks. Older versions do not set it.
+    /// Of the running tasks.
     #[prost(message, repeated, tag = "7")]
     pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
-    /// Of the requests through the proxy of this node. Older versions do not set it.
+    /// Of the requests through the proxy of this node.
     #[prost(message, repeated, tag = "12")]
     pub site_failures: ::prost::alloc::vec::Vec<SiteFailure>,
     /// Set if the node runs the probes that the leader plans.
@@ -5046,16 +5040,14 @@ pub struct NodeReport {
     /// The proxy's published port as IP:PORT, if it has stopped answering there and still answers within its container.
     #[prost(string, tag = "41")]
     pub silent_proxy_address: ::prost::alloc::string::String,
-    /// Older versions do not set it.
     #[prost(message, optional, tag = "43")]
     pub machine: ::core::option::Option<MachineReport>,
-    /// Set while the node requests sites through its proxy. Older versions do not set it.
+    /// Set while the node requests sites through its proxy.
     #[prost(message, optional, tag = "44")]
     pub answering_sites: ::core::option::Option<AnsweringSites>,
     /// The tasks whose containers have been paused for some time.
     #[prost(string, repeated, tag = "45")]
     pub paused_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Not set by older versions.
     #[prost(message, optional, tag = "46")]
     pub local_ports: ::core::option::Option<LocalPorts>,
     /// Sent as soon as a container has started or ended. Only with the access ALL.
@@ -5377,7 +5369,7 @@ pub struct UsageRow {
     /// Only for a node.
     #[prost(message, optional, tag = "12")]
     pub disk: ::core::option::Option<DiskSpace>,
-    /// Only for a node. Older versions do not set it.
+    /// Only for a node.
     #[prost(message, optional, tag = "13")]
     pub machine_load: ::core::option::Option<MachineLoad>,
 }
@@ -6929,17 +6921,17 @@ pub struct DeploymentRequest {
     /// Allow a file of 'skep up' for a stack of 'stack deploy', or the other way round.
     #[prost(bool, tag = "6")]
     pub converts: bool,
-    /// What `file` was made from. It has no effect on the deployment, and older leaders ignore it.
+    /// What `file` was made from. It has no effect on the deployment.
     #[prost(message, optional, tag = "7")]
     pub files: ::core::option::Option<ProjectFiles>,
     /// The secrets and configs of `file` that come without data.
     #[prost(message, optional, tag = "8")]
     pub reused: ::core::option::Option<ReusedPayloads>,
-    /// Replaces the record of a project of 'skep up'. Older leaders ignore it.
+    /// Replaces the record of a project of 'skep up'.
     #[prost(message, optional, tag = "9")]
     pub project: ::core::option::Option<ProjectRecord>,
     /// Whether the rollback undoes only what users have deployed: services keep the images that updates have given them, and an
-    /// unchanged one stays stopped. `rollback_to` 0 implies it. Older leaders ignore this field and the next ones.
+    /// unchanged one stays stopped. `rollback_to` 0 implies it.
     #[prost(bool, tag = "10")]
     pub is_undo: bool,
     /// The services of `file` that have the image which they ran when the client read them. They keep the digest that they have
@@ -7006,7 +6998,7 @@ pub struct ReusedPayloads {
     pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The Compose files of a deployment as they were written, and what it takes to deploy them again. Relative paths start at
-/// `folder`. An older leader drops the fields from 14 on.
+/// `folder`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProjectFiles {
     /// Whether they were not kept for their size. No other field is set then.
@@ -7275,19 +7267,19 @@ pub struct Deployment {
     /// Whether each spec must pass the policy of the stack, because the author is no administrator.
     #[prost(bool, tag = "24")]
     pub is_restricted: bool,
-    /// Not set for root. Older managers may drop it.
+    /// Not set for root.
     #[prost(message, optional, tag = "25")]
     pub submitter: ::core::option::Option<Submitter>,
     /// The mounts and the placement of the services that it adds to data groups or changes there. The
-    /// first task of a group needs them to find the node for all. Older managers may drop it.
+    /// first task of a group needs them to find the node for all.
     #[prost(message, repeated, tag = "40")]
     pub group_members: ::prost::alloc::vec::Vec<
         super::super::docker::swarmkit::v1::ServiceSpec,
     >,
-    /// Names of the services that it prunes when its steps have succeeded. If older managers drop it, they stay.
+    /// Names of the services that it prunes when its steps have succeeded.
     #[prost(string, repeated, tag = "30")]
     pub pending_removals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Managers before 0.7 drop the following fields. Numbers are indexes in the content.
+    /// The numbers in the following fields are indexes in the content.
     /// As in the request.
     #[prost(bool, tag = "41")]
     pub is_undo: bool,
@@ -8408,7 +8400,6 @@ pub struct DiagnosisReport {
     /// Whether the local engine says that it runs a manager.
     #[prost(bool, tag = "18")]
     pub is_engine_manager: bool,
-    /// Absent from older releases.
     #[prost(message, optional, tag = "19")]
     pub backups: ::core::option::Option<BackupSchedule>,
     /// Whether the local engine has not answered, so that is_engine_manager says nothing.
@@ -8647,7 +8638,7 @@ pub struct DiagnosisManager {
     /// Why there is no report.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
-    /// Whether it answers, but has no reports: a stock manager, or one of an older release.
+    /// Whether it answers, but has no reports, like a stock manager.
     #[prost(bool, tag = "6")]
     pub unsupported: bool,
     /// How far its clock is ahead of that of the manager that was asked, and how long its answer took.
@@ -8760,7 +8751,7 @@ pub struct ServiceHealth {
     pub desired_tasks: u64,
     #[prost(uint64, tag = "6")]
     pub completed_tasks: u64,
-    /// Its host names. One with a problem is a problem of the service. Older managers list none.
+    /// Its host names. One with a problem is a problem of the service.
     #[prost(message, repeated, tag = "7")]
     pub sites: ::prost::alloc::vec::Vec<SiteHealth>,
     /// Only with a window: whether it has the image of its tag, or why not.
@@ -9442,10 +9433,10 @@ pub struct NotificationReceiver {
     /// Messages that the receiver has not accepted yet, the oldest first.
     #[prost(message, repeated, tag = "8")]
     pub outbox: ::prost::alloc::vec::Vec<Notification>,
-    /// The addresses that the mail server refused when they were last tried. An older leader drops them.
+    /// The addresses that the mail server refused when they were last tried.
     #[prost(message, repeated, tag = "9")]
     pub refused: ::prost::alloc::vec::Vec<RefusedRecipient>,
-    /// Whether messages have the last log line of a failed task. A leader of 0.7 drops this, and always sends the line.
+    /// Whether messages have the last log line of a failed task.
     #[prost(bool, tag = "10")]
     pub with_log_line: bool,
 }
@@ -9476,7 +9467,7 @@ pub struct Notification {
     /// The subjects of the items that have begun and are not listed.
     #[prost(string, repeated, tag = "6")]
     pub unlisted_subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// If not empty, only these recipients still wait for the mail. An older leader sends it to all again.
+    /// If not empty, only these recipients still wait for the mail.
     #[prost(string, repeated, tag = "7")]
     pub deferred_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -9599,7 +9590,7 @@ pub enum NotificationFormat {
     Ntfy = 4,
     /// A GET request every 30 s, and no messages.
     Heartbeat = 5,
-    /// The URL has the scheme smtp or smtps. An older leader refuses that scheme, so the messages wait.
+    /// The URL has the scheme smtp or smtps.
     Email = 6,
 }
 impl NotificationFormat {
@@ -10050,7 +10041,7 @@ pub mod backup_run {
         Check = 3,
         /// Removes the backups that the retention does not keep.
         Cleanup = 4,
-        /// It has no volumes, so a leader of 0.5.0 takes it for a backup of nothing.
+        /// It has no volumes.
         Drill = 5,
     }
     impl Kind {
@@ -10158,7 +10149,7 @@ pub mod backup_run {
         Stop = 1,
         /// The first volume of the run stands for the dump. The others are saved as files.
         Command = 2,
-        /// Like MODE_STOP, but the node pauses the containers. Needs managers and nodes of 0.7.
+        /// Like MODE_STOP, but the node pauses the containers.
         Pause = 3,
     }
     impl Mode {
@@ -10309,7 +10300,6 @@ pub mod backup_status {
     )]
     #[repr(i32)]
     pub enum Verdict {
-        /// From a leader of 0.5.0.
         Unspecified = 0,
         Ok = 1,
         /// No run has succeeded yet, and none is overdue.
@@ -12266,7 +12256,7 @@ pub struct IdentityProvider {
     /// Whether people can sign in with a browser. The provider of a CI system only issues ID tokens.
     #[prost(bool, tag = "9")]
     pub is_interactive: bool,
-    /// For a new leader during an outage. Replies omit it, and older managers may drop it.
+    /// For a new leader during an outage. Replies omit it.
     #[prost(message, optional, tag = "10")]
     pub known_keys: ::core::option::Option<ProviderKeys>,
 }
@@ -13114,7 +13104,7 @@ pub struct StickySlot {
     /// The host paths that its tasks have had on this node. They are never created again.
     #[prost(string, repeated, tag = "5")]
     pub host_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Its former node, whose host paths the operator has given up. Older managers may drop both.
+    /// Its former node, whose host paths the operator has given up.
     #[prost(string, tag = "6")]
     pub left_node_id: ::prost::alloc::string::String,
 }
@@ -13408,7 +13398,7 @@ pub mod workloads_client {
                 .unary("/skep.v1.Workloads/ReleaseSlots", request.into_request())
                 .await
         }
-        /// Answers as ReleaseSlots would, and changes nothing. An older leader would ignore a flag.
+        /// Answers as ReleaseSlots would, and changes nothing.
         pub async fn plan_release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseSlotsRequest>,
@@ -13493,7 +13483,7 @@ pub mod workloads_server {
             &self,
             request: tonic::Request<super::ReleaseSlotsRequest>,
         ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status>;
-        /// Answers as ReleaseSlots would, and changes nothing. An older leader would ignore a flag.
+        /// Answers as ReleaseSlots would, and changes nothing.
         async fn plan_release(
             &self,
             request: tonic::Request<super::ReleaseSlotsRequest>,

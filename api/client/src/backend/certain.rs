@@ -167,12 +167,12 @@ mod tests {
 
     /// Runs a write whose attempts fail with `answers` and then succeed. Returns its error message,
     /// whether it was retried, and the number of attempts.
-    async fn outcome(answers: &[(Code, &str)]) -> (Option<String>, bool, usize) {
+    async fn outcome(answers: &[(Code, &str, Reason)]) -> (Option<String>, bool, usize) {
         let mut count = 0;
         let write = || {
             count += 1;
             std::future::ready(match answers.get(count - 1) {
-                Some((code, text)) => Err(Status::new(*code, *text)),
+                Some((code, text, reason)) => Err(reason.attach(Status::new(*code, *text))),
                 None => Ok(Response::new(())),
             })
         };
@@ -182,9 +182,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_write_that_may_have_been_carried_out_is_repeated() {
-        let lost = (Code::Unavailable, "it may or may not have been carried out");
-        let stale = (Code::Unknown, "update out of sequence");
-        let late = (Code::DeadlineExceeded, "it may or may not have been carried out");
+        let lost = (Code::Unavailable, "the leader was lost", Reason::OutcomeUnknown);
+        let stale = (Code::Unknown, "update out of sequence", Reason::VersionConflict);
+        let late = (Code::DeadlineExceeded, "the leader did not answer", Reason::OutcomeUnknown);
         for (answers, expected) in [
             (&[][..], (None, false, 1)),
             (&[lost], (None, true, 2)),

@@ -20,6 +20,12 @@ pub fn request(path: &str, headers: &[(&str, &str)], body: Body) -> Request<Body
     let map = request.headers_mut();
     map.insert("content-type", HeaderValue::from_static("application/grpc"));
     map.insert("te", HeaderValue::from_static("trailers"));
+    if path.starts_with("/skep.v1.") {
+        map.insert(
+            skep_proto::version::HEADER,
+            HeaderValue::from_static(skep_proto::version::CURRENT),
+        );
+    }
     for (name, value) in headers {
         let name: HeaderName = name.parse().expect("a name");
         map.append(name, value.parse().expect("a value"));

@@ -41,7 +41,7 @@ use skep_store::Tables;
 
 use self::{
     check::check,
-    source::{from_file, from_history, or_of_older_client},
+    source::{from_file, from_history},
     versions::{Planner, Version},
 };
 use crate::{
@@ -211,7 +211,7 @@ fn plan_as(
             let (mut content, versions) = from_file(planner, tables, &stack, file, rng)?;
             FILE_ORIGIN.clone_into(&mut deployment.origin);
             deployment.kept_images = Releases::kept_images(swarm, &content.services, &kept_images);
-            deployment.file_changes = or_of_older_client(file_changes, files.as_ref());
+            deployment.file_changes = file_changes;
             release::files::attach(&mut deployment.file_changes, &mut content.services);
             (content, versions)
         }

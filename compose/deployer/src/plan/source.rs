@@ -3,9 +3,7 @@
 use std::collections::HashMap;
 
 use rand::Rng;
-use skep_proto::skep::{
-    Deployment, FileChange, ProjectFiles, StackContent, StackFile, StackService,
-};
+use skep_proto::skep::{Deployment, StackContent, StackFile, StackService};
 use skep_store::Tables;
 
 use super::versions::{Planner, Stored, Version};
@@ -65,18 +63,6 @@ pub fn from_file(
     let names = |kind| of_kind(kind).map(|version| version.payload.name.clone()).collect();
     let (secrets, configs) = (names(Kind::Secret), names(Kind::Config));
     Ok((StackContent { networks, services, secrets, configs }, versions))
-}
-
-/// A client before 0.7 has changed the files itself, and lists them with its Compose files.
-pub fn or_of_older_client(
-    changes: Vec<FileChange>,
-    files: Option<&ProjectFiles>,
-) -> Vec<FileChange> {
-    if !changes.is_empty() {
-        return changes;
-    }
-    let lists = files.into_iter().flat_map(|files| &files.volume_files);
-    lists.map(|list| FileChange { wanted: Some(list.clone()), ..FileChange::default() }).collect()
 }
 
 /// Finds the deployment that a rollback returns to, and its content. 0 selects the target of an

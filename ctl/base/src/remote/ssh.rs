@@ -7,6 +7,7 @@
 use std::{io, path::Path, time::Duration};
 
 use hyper_util::rt::TokioIo;
+use skep_proto::version::OLDEST_SUPPORTED;
 use tokio::{io::AsyncWriteExt as _, net::UnixStream};
 
 use super::ssh_start::{self, StartError};
@@ -130,9 +131,9 @@ impl SshHost {
     async fn dial(&self) -> io::Result<UnixStream> {
         let started = ssh_start::start(self, self.dial_line(), GREETING).await;
         started.map_err(|error| match error {
-            StartError::Failed(line) => {
-                io::Error::other(format!("{line}; check that Skep 0.7 or newer runs there"))
-            }
+            StartError::Failed(line) => io::Error::other(format!(
+                "{line}; check that Skep {OLDEST_SUPPORTED} or newer runs there"
+            )),
             error => io::Error::other(error),
         })
     }

@@ -358,7 +358,7 @@ mod tests {
             (CURRENT, &previous, "the older"),
             (&previous, &previous, "name the newer release"),
             (CURRENT, "99.0.0", "install its client"),
-            ("0.6.0", CURRENT, "upgrade it by hand"),
+            ("0.7.0", CURRENT, "upgrade it by hand"),
         ] {
             let found = why_not(running, wanted).unwrap_or_default();
             assert!(

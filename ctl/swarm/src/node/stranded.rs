@@ -92,7 +92,7 @@ async fn of_volumes(
     Ok(warnings)
 }
 
-/// A leader of an earlier release, or a stock one, does not know the call.
+/// A stock leader does not know the call.
 fn or_empty<T: Default>(reply: Result<Response<T>, Status>) -> Result<T, Status> {
     match reply {
         Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),

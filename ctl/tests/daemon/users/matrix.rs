@@ -292,7 +292,8 @@ pub(super) async fn call(
 ) -> (Code, Vec<u8>) {
     let request =
         http::Request::post(format!("/{}/{}", method.parent_service().full_name(), method.name()))
-            .header("content-type", "application/grpc");
+            .header("content-type", "application/grpc")
+            .header(skep_proto::version::HEADER, skep_proto::version::CURRENT);
     let (head, body) = channel
         .clone()
         .oneshot(request.body(Body::new(Full::new(Bytes::from(framed(&messages))))).unwrap())

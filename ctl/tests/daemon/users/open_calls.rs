@@ -23,7 +23,9 @@ async fn call(channel: Channel, method: MethodDescriptor, sent: Vec<u8>, is_whol
     let rest = stream::pending().take(if is_whole { 0 } else { 1 });
     let frames = stream::iter([Ok::<_, Status>(Frame::data(Bytes::from(sent)))]).chain(rest);
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    let request = http::Request::post(path).header("content-type", "application/grpc");
+    let request = http::Request::post(path)
+        .header("content-type", "application/grpc")
+        .header(skep_proto::version::HEADER, skep_proto::version::CURRENT);
     let request = request.body(Body::new(StreamBody::new(frames))).unwrap();
     let (head, body) = channel.oneshot(request).await.unwrap().into_parts();
     if let Some(status) = Status::from_header_map(&head.headers) {

@@ -54,7 +54,7 @@ pub fn get(
         variables: skep_records::get(tables, &[stack])?,
         volume_files,
         changes_files: files::all_managers_can(tables),
-        has_holders: skep_objects::node::manager_without_holders(tables).is_none(),
+        has_holders: skep_objects::node::stock_manager(tables).is_none(),
         newest_engine: versions.max().unwrap_or(0),
         ipvs: Some(skep_objects::ipvs::support(tables)),
         project_network: skep_objects::project_networks::of_stack(tables, stack),

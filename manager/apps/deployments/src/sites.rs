@@ -46,7 +46,7 @@ impl<'t> Sites<'t> {
 /// Derives the state of a service's sites from the nodes' reports. `revision` identifies the
 /// service's current tasks.
 fn state(reports: &[&NodeReport], service_id: &str, revision: u64) -> SiteState {
-    // Nodes before 0.7 report only failures, so their silence says nothing.
+    // A node that does not request sites reports no failure either, so its silence says nothing.
     let reports: Vec<_> = reports.iter().filter(|it| it.answering_sites.is_some()).collect();
     if reports.is_empty() {
         return SiteState::Unchecked;

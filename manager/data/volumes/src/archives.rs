@@ -103,8 +103,7 @@ impl Volumes {
             ..command(Action::Unpack)
         };
         self.execute(&node_id, unpack, archive).await?;
-        // Clients of 0.7 read `is_checked`.
-        Ok(UploadVolumeResponse { transfer_id, is_checked: true })
+        Ok(UploadVolumeResponse { transfer_id })
     }
 }
 

@@ -14,9 +14,7 @@ use skep_folder_copy::{
     measure, receive, room,
 };
 use skep_objects::{data_names, volumes::is_valid_name};
-use skep_proto::skep::{
-    KeptData, UploadVolumeResponse, VolumeCommand, VolumeFacts, volume_command::Action,
-};
+use skep_proto::skep::{KeptData, VolumeCommand, VolumeFacts, volume_command::Action};
 use skep_restic::Progress;
 use tokio::runtime::Handle;
 use tonic::Status;
@@ -80,10 +78,7 @@ impl Volumes {
                 self.write(name, id, input, move |target, input| {
                     archive::unpack(input, target, &layout)
                 })
-                .await?;
-                let confirmation = UploadVolumeResponse { transfer_id: id, is_checked: true };
-                output.send_data(confirmation.encode_to_vec().into()).await;
-                Ok(())
+                .await
             }
             Action::UnpackPlain => {
                 let folders = command.paths.clone();

@@ -40,17 +40,13 @@ pub fn refused(remote: &str, status: &Status) -> NodeError {
 
 #[cfg(test)]
 mod tests {
-    use skep_raft::{MembershipError, ProbeError};
+    use skep_raft::MembershipError;
 
     use super::*;
 
     /// Covers each response of a leader, with its gRPC code on the wire.
     #[test]
     fn a_join_is_retried_when_the_answer_may_change_soon() {
-        let unreachable = MembershipError::Unhealthy {
-            addr: "10.0.0.9:2377".to_owned(),
-            source: ProbeError("no answer".to_owned()),
-        };
         let no_quorum = MembershipError::JoinQuorumLoss { reachable: 2, members: 4, needed: 3 };
         for (code, text, retried) in [
             (Code::Unavailable, MembershipError::ChangeInProgress.to_string(), true),
@@ -59,7 +55,6 @@ mod tests {
             (Code::DeadlineExceeded, MembershipError::TimedOut.to_string(), true),
             (Code::Unavailable, "The swarm does not have a leader.".to_owned(), true),
             (Code::Unknown, "The swarm does not have a leader.".to_owned(), true),
-            (Code::Unavailable, unreachable.to_string(), false),
             (Code::FailedPrecondition, no_quorum.to_string(), false),
             (Code::FailedPrecondition, MembershipError::Full(64).to_string(), false),
             (Code::FailedPrecondition, "node lost leader status".to_owned(), false),
@@ -68,5 +63,6 @@ mod tests {
         ] {
             assert_eq!(is_transient(&Status::new(code, &text)), retried, "{code:?}: {text}");
         }
+        assert!(!is_transient(&Reason::JoinerUnreachable.attach(Status::unavailable("no answer"))));
     }
 }

@@ -128,7 +128,7 @@ impl RaftGroup for RaftGroupHandle {
         match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
             Ok(Ok(answer)) if answer.is_member => FormerManager::Member,
             Ok(Ok(answer)) => FormerManager::Separate { has_leader: answer.has_leader },
-            // A stock manager, or one of version 0.1.
+            // A stock manager.
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
                 let leader = timeout(ANNOUNCE_TIMEOUT, leader_control(&self.pool, addr)).await;
                 FormerManager::Separate { has_leader: matches!(leader, Ok(Ok(_))) }

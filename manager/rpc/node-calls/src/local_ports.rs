@@ -35,7 +35,7 @@ pub async fn run(store: Store, reports: Reports, links: Links) {
         let view = store.view();
         let mut wanted = wanted(&view);
         for node in machines(&view) {
-            // Older versions report none, and would answer the list as an unknown call.
+            // A node gets the list only after it has reported which ports it has open.
             let reported = samples.of_node(node).and_then(|report| report.local_ports.as_ref());
             let Some(reported) = reported else { continue };
             let ports = wanted.remove(node.id.as_str()).unwrap_or_default();

@@ -46,7 +46,7 @@ pub async fn run(store: Store, reports: Reports, links: Links) {
         if samples.is_empty() {
             continue;
         }
-        // Older versions would answer a plan as an unknown call.
+        // A node reports overlays only if it runs probes.
         let can_probe =
             |node: &Node| samples.of_node(node).is_some_and(|report| report.overlays.is_some());
         for (node_id, plan) in plans(&view, can_probe) {

@@ -30,6 +30,12 @@ async fn call(channel: &Channel, path: &'static str, headers: &[(&str, &str)]) -
     let map = request.headers_mut();
     map.insert("content-type", HeaderValue::from_static("application/grpc"));
     map.insert("te", HeaderValue::from_static("trailers"));
+    if path.starts_with("/skep.v1.") {
+        map.insert(
+            skep_proto::version::HEADER,
+            HeaderValue::from_static(skep_proto::version::CURRENT),
+        );
+    }
     for (name, value) in headers {
         map.insert(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
     }

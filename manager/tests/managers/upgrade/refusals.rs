@@ -1,5 +1,7 @@
 //! Programs from before the previous release are refused, and lose nothing.
 
+use std::process::Command;
+
 use skep_proto::skep::{DaemonState, GetRaftStatusRequest, GetRaftStatusResponse};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions};
 
@@ -8,11 +10,10 @@ use super::{
     rolling::replace,
 };
 use crate::managers::support::{
-    cluster, create_surely, names, raft_id, skep, skepd, start, wait_for_log,
+    cluster, create_surely, names, raft_id, skep, skep_succeeds, skepd, start, wait_for_log,
 };
 
-const RELEASE_0_6: &str = "1cac41c7";
-/// The first release, which has no diagnosis that could tell its version.
+const RELEASE_0_7: &str = "af160687";
 const RELEASE_0_1: &str = "2727fe7";
 
 async fn raft_status(manager: &Skepd) -> GetRaftStatusResponse {
@@ -30,8 +31,8 @@ async fn wait_for_output(manager: &Skepd, words: &[&str], texts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_of_0_6_is_refused_and_keeps_its_state() {
-    let (Some(old), Some(previous)) = (release(RELEASE_0_6), previous_release()) else { return };
+async fn a_manager_of_0_7_is_refused_and_keeps_its_state() {
+    let (Some(old), Some(previous)) = (release(RELEASE_0_7), previous_release()) else { return };
     let mut cluster = SkepdCluster::form(&old.skepd(), 3).await.unwrap();
     let [first, second, last] = &mut cluster.managers[..] else { unreachable!() };
     let seat = raft_id(last).await;
@@ -39,13 +40,13 @@ async fn a_manager_of_0_6_is_refused_and_keeps_its_state() {
     // One upgraded manager does not follow an old leader, and says why.
     replace(first, skepd()).await;
     create_surely(last, "by-the-old").await;
-    wait_for_output(first, &["status"], &["runs Skep 0.6", "stop all managers"]).await;
+    wait_for_output(first, &["status"], &["runs Skep 0.7", "stop all managers"]).await;
     assert_eq!(raft_status(first).await.leader_raft_id, 0);
 
     // Two have a quorum, and send the last one nothing.
     replace(second, skepd()).await;
     create_surely(first, "by-the-new").await;
-    wait_for_output(first, &["doctor"], &["unsupported-version: manager-3 runs Skep 0.6"]).await;
+    wait_for_output(first, &["doctor"], &["unsupported-version: manager-3 runs Skep 0.7"]).await;
     assert!(raft_status(last).await.commit_index < raft_status(first).await.commit_index);
 
     // The node with the old version stays a manager, also after a restart.
@@ -67,7 +68,7 @@ async fn a_manager_of_0_6_is_refused_and_keeps_its_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_manager_cannot_join_and_cannot_be_joined() {
-    for commit in [RELEASE_0_1, RELEASE_0_6] {
+    for commit in [RELEASE_0_1, RELEASE_0_7] {
         let Some(release) = release(commit) else { return };
         let new_swarm = cluster(1).await;
         let old_swarm = SkepdCluster::form(&release.skepd(), 1).await.unwrap();
@@ -85,7 +86,7 @@ async fn an_old_manager_cannot_join_and_cannot_be_joined() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_worker_keeps_its_session_but_gets_no_link() {
-    let Some(release) = release(RELEASE_0_6) else { return };
+    let Some(release) = release(RELEASE_0_7) else { return };
     let cluster = cluster(1).await;
     let manager = &cluster.managers[0];
     // Only a daemon that has an engine opens links. The engine need not run.
@@ -97,8 +98,33 @@ async fn an_old_worker_keeps_its_session_but_gets_no_link() {
 
     worker.join(manager, &manager.keys().await.unwrap().worker_join_token).await.unwrap();
 
-    wait_for_log(&worker, &["no link to a manager", "this node runs Skep 0.6"]).await;
+    wait_for_log(&worker, &["no link to a manager", "the caller runs Skep 0.7"]).await;
     wait_for_output(manager, &["node", "inspect", "old"], &[r#""State": "ready""#]).await;
-    wait_for_output(manager, &["doctor"], &["unsupported-version: old runs Skep 0.6"]).await;
-    wait_for_output(&worker, &["swarm", "leave"], &["the daemon runs Skep 0.6"]).await;
+    wait_for_output(manager, &["doctor"], &["unsupported-version: old runs Skep 0.7"]).await;
+    wait_for_output(&worker, &["swarm", "leave"], &["the daemon runs Skep 0.7"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_client_deploys_nothing_and_is_told_to_upgrade() {
+    let Some(release) = release(RELEASE_0_7) else { return };
+    let cluster = cluster(1).await;
+    let manager = &cluster.managers[0];
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("compose.yaml"), "services: {web: {image: 'app:1'}}")
+        .unwrap();
+
+    for line in [
+        "up --detach --pull never -p shop",
+        "stack deploy --detach --resolve-image never -c compose.yaml shop",
+    ] {
+        let mut client = Command::new(release.skep_program());
+        client.args(line.split(' ')).current_dir(&folder).env("SKEP_SOCKET", manager.control());
+        let output = client.output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{line}: {errors}");
+        assert!(errors.contains("the caller runs Skep 0.7 or older"), "{line}: {errors}");
+    }
+
+    assert_eq!(skep_succeeds(manager, &["service", "ls", "--quiet"]).trim(), "");
+    assert!(release.skep(manager, &["status"]).contains("active"));
 }

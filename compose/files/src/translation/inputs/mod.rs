@@ -80,11 +80,6 @@ pub fn check(project: &ComposeProject, drafts: &[Draft], context: &Context, repo
         inputs = comparison.compare(inputs.into_iter().map(|it| (key(&it), it)).collect());
     }
 
-    // While the swarm is upgraded, a leader of 0.7 stores only these.
-    for input in inputs.iter().filter(|input| input.kind() == Kind::Variable) {
-        report.record.variables.insert(input.name.clone(), input.file.clone());
-        report.record.variable_digests.insert(input.name.clone(), input.digest);
-    }
     report.record.inputs = inputs;
     drafts.iter().for_each(|draft| comparison.name_changed_variables(draft));
 

@@ -167,7 +167,7 @@ pub fn end(tx: &mut Tx, node_id: &str) -> Result<(), ControlError> {
 }
 
 /// Returns whether the node is no longer drained or draining, as its stop has left it. That
-/// availability stays. A stock or previous leader accepts such a change without ending the stop.
+/// availability stays. A stock leader accepts such a change without ending the stop.
 fn was_reactivated(node: &Node) -> bool {
     !is_drained(node) && Drain::of(node).is_none()
 }

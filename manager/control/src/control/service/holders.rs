@@ -4,7 +4,7 @@ use skep_objects::{
     autoscale::replicas,
     holder::{Fields, LABEL, owner_of},
     names,
-    node::manager_without_holders,
+    node::stock_manager,
     volumes::spec_name,
 };
 use skep_proto::swarmkit::{Service, ServiceSpec};
@@ -12,7 +12,7 @@ use skep_store::Tables;
 
 use crate::control::errors::ControlError;
 
-/// Refuses a new value that is invalid, or that a manager would ignore if it became the leader.
+/// Refuses a new value that is invalid, or that a stock manager would ignore if it became the leader.
 pub(super) fn check_new(
     tables: &Tables,
     old: Option<&ServiceSpec>,
@@ -29,10 +29,10 @@ pub(super) fn check_new(
     }
 
     Fields::checked(container).map_err(|invalid| ControlError::argument(invalid.to_string()))?;
-    match manager_without_holders(tables) {
+    match stock_manager(tables) {
         None => Ok(()),
         Some(manager) => Err(ControlError::Precondition(format!(
-            "the manager {} would start the tasks without the fields in {LABEL}; first upgrade it to this version of Skep",
+            "the manager {} is Docker's own, and would start the tasks without the fields in {LABEL}; first finish the takeover",
             names::hostname(manager)
         ))),
     }
@@ -69,10 +69,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stock_or_older_manager_prevents_new_fields_but_no_other_change() {
-        for (version, is_allowed) in
-            [("28.5.2", false), ("skep-0.7.0", false), ("skep-0.8.0", true)]
-        {
+    async fn a_stock_manager_prevents_new_fields_but_no_other_change() {
+        for (version, is_allowed) in [("28.5.2", false), ("skep-0.8.0", true)] {
             let store = Store::system();
             let _solo = lead_alone(&store);
             let engine =

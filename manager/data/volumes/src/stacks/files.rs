@@ -6,7 +6,7 @@
 //! 4. Let the nodes make the changes, and store the wanted list.
 //!
 //! A client only stages the content on the nodes, and the leader changes the files when the
-//! deployment has its turn. Older clients, and those of older managers, change them at once.
+//! deployment has its turn. While the group has a stock manager, the client changes them at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,9 +87,6 @@ impl Volumes {
             Some(current) => current,
             None => VolumeFiles { files: Vec::new(), ..as_wanted },
         };
-        if wanted.paths.is_empty() {
-            check_older_client(&current, &wanted, &request.forced)?;
-        }
         let MergeFilesRequest { dry_run, is_staged, .. } = *request;
         let options = MergeOptions { dry_run, is_staged: is_staged && dry_run, is_partial: false };
         let lists = Lists { current, wanted, forced: &request.forced };
@@ -259,7 +256,8 @@ impl Volumes {
         forced: &[String],
     ) -> Result<Option<Vec<Change>>> {
         (wanted.replaced_at, wanted.is_replaced) = (current.replaced_at, false);
-        // A client before 0.7 could not answer the conflicts that the comparison finds.
+        // A list that was stored before 0.7 does not say which paths are data, and a comparison
+        // would treat them all as code.
         if wanted.paths.is_empty() {
             wanted.paths.clone_from(&current.paths);
             return Ok(None);
@@ -310,27 +308,6 @@ impl Volumes {
             is_staged: outcomes.iter().all(|outcome| outcome.is_staged),
         })
     }
-}
-
-/// Refuses changes to data paths from a client before 0.7. Such a client does not know which paths
-/// are data, and would merge its files into them.
-fn check_older_client(
-    current: &VolumeFiles,
-    wanted: &VolumeFiles,
-    forced: &[String],
-) -> Result<()> {
-    for change in volume_files::changes(&current.files, &wanted.files, forced) {
-        if !change.is_forced
-            && change.kind() != Kind::Folder
-            && volume_files::is_data(current, &change.path)
-        {
-            let path = volume_files::shown(current, &change.path);
-            return refuse(format!(
-                "{path} is data, which gets no files from a checkout; upgrade skep, or add --keep {path}"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the outcome on a simulated node, which has no files, so that every change succeeds.

@@ -15,17 +15,13 @@ use futures::{
 };
 use parking_lot::Mutex;
 use skep_api::Caller;
-use skep_objects::{
-    clones::{self, Machine},
-    node::check_version,
-};
+use skep_objects::clones::{self, Machine};
 use skep_proto::{
     skep::{
         ContainerFrame, NodeCommand, NodeReport, RunningTasks, container_frame::Kind,
         node_links_server::NodeLinks,
     },
     swarmkit::Node,
-    version,
 };
 use skep_resource_usage::Reports;
 use skep_store::Store;
@@ -263,16 +259,6 @@ fn node_id<T>(request: &Request<T>) -> Result<Arc<str>, Status> {
     Ok(caller.node_id.clone())
 }
 
-/// Refuses a node whose `skepd` is too old, and so might get a command wrong. The node keeps its
-/// session and its containers.
-fn check_recorded_version(store: &Store, node_id: &str) -> Result<(), Status> {
-    let view = store.view();
-    let node = view.get_text::<Node>(node_id).filter(|node| node.description.is_some());
-    let node = node.ok_or_else(|| Status::unavailable("this node has not reported its version"))?;
-    check_version(node)
-        .map_err(|old| Status::failed_precondition(format!("this node {old}; upgrade it")))
-}
-
 #[tonic::async_trait]
 impl NodeLinks for Links {
     type LinkStream = BoxStream<'static, Result<NodeCommand, Status>>;
@@ -287,9 +273,6 @@ impl NodeLinks for Links {
         let ip = ip.map(|ip| ip.to_string()).unwrap_or_default();
         self.check_machine(&node_id, &ip)?;
 
-        if !request.metadata().contains_key(version::HEADER) {
-            check_recorded_version(&self.0.store, &node_id)?;
-        }
         let (sender, commands) = mpsc::channel(CALLS_MAX);
         self.0.links.lock().insert(node_id.clone(), Link { id, ip, commands: sender });
         let linked =

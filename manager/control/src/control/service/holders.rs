@@ -12,7 +12,7 @@ use skep_store::Tables;
 
 use crate::control::errors::ControlError;
 
-/// Refuses a new value that is invalid, or that a stock manager would ignore if it became the leader.
+/// Refuses a new value that is invalid, or that a stock manager would ignore as the leader.
 pub(super) fn check_new(
     tables: &Tables,
     old: Option<&ServiceSpec>,

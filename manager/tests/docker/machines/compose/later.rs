@@ -75,8 +75,8 @@ async fn a_project_of_a_released_version_keeps_its_containers_and_gets_its_chang
     assert_eq!(machine.sh("skep service ps --quiet shop_slow | wc -l"), "1");
 
     machine.sh(&format!("env -u DOCKER_HOST docker exec $({CONTAINERS} -f name=shop_app) sh -c 'kill $(pidof sleep); sleep 1' || true"));
-    machine
-        .sh_until("skep service ps --format '{{.CurrentState}}' shop_app | head -n 1", "Complete");
+    // A task that has been healthy for long enough has a successor at once.
+    machine.sh_until("skep service ps --format '{{.CurrentState}}' shop_app", "Complete");
     machine.sh(UP);
     assert_eq!(inside("cat /data/a"), "rows");
 

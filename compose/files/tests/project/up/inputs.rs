@@ -136,9 +136,12 @@ fn a_record_of_0_7_protects_its_variables_and_env_files() {
 }
 
 #[test]
-fn a_variable_stays_protected_if_a_leader_of_0_7_drops_the_inputs() {
+fn a_record_of_0_7_protects_the_value_of_a_variable() {
     let mut swarm = deploy(&with_sources("A=${X}", "file=a"), ALICE, None, Context::default());
-    swarm.record.inputs.clear();
+    for input in std::mem::take(&mut swarm.record.inputs) {
+        swarm.record.variable_digests.insert(input.name.clone(), input.digest);
+        swarm.record.variables.insert(input.name, input.file);
+    }
     let found = refusal(&with_sources("A=${X}", "file=b"), BOB, None, &swarm);
     assert_refusal(&found, "somebody has deployed: X", "");
 }

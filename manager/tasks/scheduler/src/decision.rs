@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state, status_error};
+use skep_objects::task::{STOPPED_UNASSIGNED, is_attachment, is_wanted, state, status_error};
 use skep_placement::{Admission, Question, admit, record, waits_for_data};
 use skep_proto::{
     ids::{NodeId, TaskId},
@@ -12,7 +12,11 @@ use skep_proto::{
 use skep_records::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{log_limit, placement::node_accepts_tasks, volumes::claim};
+use crate::{
+    log_limit,
+    placement::{node_accepts_attachments, node_accepts_tasks},
+    volumes::claim,
+};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -101,9 +105,11 @@ impl Decision {
                 {
                     return Err(stale());
                 }
-                let unchanged = tx.get::<Node>(node).is_some_and(|node| {
-                    version_of(node) == *node_version && node_accepts_tasks(node)
-                });
+                let accepts =
+                    if is_attachment(task) { node_accepts_attachments } else { node_accepts_tasks };
+                let unchanged = tx
+                    .get::<Node>(node)
+                    .is_some_and(|node| version_of(node) == *node_version && accepts(node));
                 if !unchanged
                     || pinned_node(task).is_some_and(|pinned| pinned != *node)
                     || !claim::is_possible(tx, task, *node, volumes)

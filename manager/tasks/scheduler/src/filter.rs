@@ -14,13 +14,16 @@ use super::{
     nodes::NodeInfo,
     requirements::{PluginKind, RequiredPlugin, Requirements, includes_ingress},
 };
-use crate::{placement::platform_matches, volumes::Volumes};
+use crate::{
+    placement::{node_accepts_attachments, platform_matches},
+    volumes::Volumes,
+};
 
 /// The filters, in the order in which they are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Filter {
-    /// The node is ready and active.
+    /// The node is ready and active. An attachment needs only a ready one.
     Ready,
     /// The node has the reserved resources.
     Resources,
@@ -140,6 +143,7 @@ impl Filter {
         volumes: &Volumes,
     ) -> bool {
         match self {
+            Filter::Ready if requirements.is_attachment => node_accepts_attachments(node.object()),
             Filter::Ready => node.accepts(),
             Filter::Resources => node.has_room(&requirements.reservation),
             Filter::Plugins => {

@@ -2,7 +2,7 @@
 
 use skep_objects::{
     cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, holder, swarm_images::Name,
-    volume_groups::Owner, volumes::spec_name,
+    task::is_attachment, volume_groups::Owner, volumes::spec_name,
 };
 use skep_proto::{
     ids::Id,
@@ -125,6 +125,8 @@ pub struct Requirements {
     pub volume_owner: Option<Owner>,
     /// Whether the task is attached to the ingress network.
     pub ingress: bool,
+    /// Whether the task only attaches a plain container to a network.
+    pub is_attachment: bool,
 }
 
 impl Requirements {
@@ -137,6 +139,7 @@ impl Requirements {
     pub fn of(task: &Task) -> Requirements {
         Requirements {
             volume_owner: Owner::of(task),
+            is_attachment: is_attachment(task),
             min_engine: min_engine(task.spec.as_deref(), task.service_annotations.as_ref()),
             ..Requirements::new(task.spec.as_deref(), ports_of(task), &task.networks)
         }
@@ -171,6 +174,7 @@ impl Requirements {
             cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),
             volume_owner: None,
             ingress: includes_ingress(networks),
+            is_attachment: false,
         }
     }
 }

@@ -21,6 +21,13 @@ pub fn node_accepts_tasks(node: &Node) -> bool {
     node.is_ready() && is_active(node) && can_run_tasks(node)
 }
 
+/// Whether the node may attach a plain container to a network. Its availability does not count: such
+/// a container cannot move, and the node of a rebooting machine is drained until its engine has
+/// started its containers.
+pub(crate) fn node_accepts_attachments(node: &Node) -> bool {
+    node.is_ready() && can_run_tasks(node)
+}
+
 /// Whether the node can run tasks at all: the node of a Skep manager cannot, whatever its
 /// availability.
 pub fn can_run_tasks(node: &Node) -> bool {

@@ -93,6 +93,30 @@ async fn what_waits_is_told_why_and_goes_on_when_it_can() {
 }
 
 #[tokio::test]
+async fn a_plain_container_is_attached_on_each_ready_node_whatever_its_availability() {
+    for (node, is_attached) in
+        [(drained(node("n")), true), (paused(node("n")), true), (down(node("n")), false)]
+    {
+        let store = store();
+        let _solo = lead_alone(&store);
+        store.update(|tx| tx.create(node)).await.unwrap();
+        let runtime = Some(Runtime::Attachment(Default::default()));
+        let attachment = with_spec(task("plain.1"), |spec| spec.runtime = runtime);
+        let tasks = [attachment, task("global.1")].map(|task| on(task, "n", TaskState::Pending));
+        put(&store, tasks).await;
+
+        let mut state = SchedulerState::load(&store.view(), SystemTime::UNIX_EPOCH);
+        for decision in state.decide(SystemTime::UNIX_EPOCH, 10) {
+            store.update(|tx| decision.write(tx)).await.unwrap();
+        }
+
+        let view = store.view();
+        let assigned = |id| is_assigned(view.get_text::<Task>(id).unwrap());
+        assert_eq!((assigned("plain.1"), assigned("global.1")), (is_attached, false));
+    }
+}
+
+#[tokio::test]
 async fn a_decision_on_what_has_changed_is_not_written() {
     let store = store();
     let _solo = lead_alone(&store);

@@ -5,11 +5,13 @@
 //! `overlays` probes other nodes through the overlay networks, and `published_ports` finds what
 //! blocks visitors. `holders` installs the holder's program, and `local_ports` opens the ports on
 //! one address. `stops` gives a container its signal once, `strays` finds the containers of tasks
-//! that should not run, and `foreign_writers` those that write to a task's data. `machine` reboots, and stops tasks before a shutdown. `pace` slows all polling down
-//! while nothing happens.
+//! that should not run, and `foreign_writers` those that write to a task's data. `machine` reboots,
+//! and stops tasks before a shutdown. `pace` slows all polling down while nothing happens.
+//! `attached` starts the plain containers that have waited for the swarm.
 
 #![forbid(unsafe_code)]
 
+mod attached;
 mod containers;
 mod disks;
 mod foreign_writers;

@@ -108,6 +108,7 @@ pub fn start(
                     () = cleanup => None,
                     () = strays.run(Path::new("/run")) => None,
                     () = pace.follow(&socket) => None,
+                    () = crate::attached::run(&daemon, &socket, &pace) => None,
                 }
             }
             None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,

@@ -20,6 +20,7 @@ mod images;
 mod logs;
 mod machine;
 mod membership;
+mod neighbours;
 mod new_address;
 pub mod new_swarm;
 mod one_offs;

@@ -10,7 +10,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     input,
-    output::{Column, ListOptions, column, without_empty_last},
+    output::{Column, Format, ListOptions, column, without_empty_last},
     session::Session,
 };
 use skep_ctl_services::container::ProjectChoice;
@@ -66,11 +66,13 @@ pub struct Set {
 
 /// List the stored variables of a project
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  skep env ls -p shop --show-values")]
+#[command(after_help = "Examples:
+  skep env ls -p shop --show-values
+  skep env ls --show-values --format env")]
 pub struct List {
     #[command(flatten)]
     project: Project,
-    /// Print the values too
+    /// Print the values too; with --format env, as the lines of an env file
     #[arg(long)]
     show_values: bool,
     #[command(flatten)]
@@ -185,8 +187,17 @@ impl Set {
 
 impl List {
     async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let is_env_file = self.options.format == Format::Fields(vec!["env".into()]);
+        if is_env_file && !self.show_values {
+            return Err(Failure::Usage("--format env prints the values; add --show-values".into()));
+        }
         let project = read(&session.connection, &self.project.name()?).await?;
         let values = project.variables.iter().flat_map(|stored| &stored.values);
+        if is_env_file && !self.options.quiet {
+            let lines = String::from_iter(values.map(|(name, value)| assignment(name, value)));
+            return session.output.raw(lines.as_bytes());
+        }
+
         let rows = Vec::from_iter(values.map(|(name, value)| {
             json!({
                 "Name": name,
@@ -218,6 +229,21 @@ impl Remove {
             session.output.line(one_line(&format!("Removed {name} from {stack}")))
         })
     }
+}
+
+/// Returns the line of an env file that gives Compose exactly this value. Single quotes cannot hold
+/// a backslash at the end of a value, so the line has double quotes.
+fn assignment(name: &str, value: &str) -> String {
+    let mut line = format!("{name}=\"");
+    for character in value.chars() {
+        match character {
+            '\\' | '"' | '$' => line.extend(['\\', character]),
+            '\n' => line.push_str("\\n"),
+            '\r' => line.push_str("\\r"),
+            _ => line.push(character),
+        }
+    }
+    line + "\"\n"
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {

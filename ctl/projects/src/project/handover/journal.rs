@@ -137,6 +137,12 @@ pub struct ReturnJournal {
     pub service_ids: Vec<String>,
     /// The profiles that Compose gets.
     pub profiles: Vec<String>,
+    /// The keys of the services whose containers are created, and not started.
+    #[serde(default)]
+    pub unstarted: Vec<String>,
+    /// The shared networks that become bridges.
+    #[serde(default)]
+    pub networks: Vec<super::way_back::SharedNetwork>,
 }
 
 /// Reads the journal of a stack; `None` if there is none, or only one of the other direction.

@@ -204,7 +204,10 @@ async fn go_to_skep_and_back(options: &str) {
     skep("up --quiet --pull always");
     shop.check("update");
 
-    println!("{}", skep("down --to-compose"));
+    let said = skep("down --to-compose --yes");
+    let warnings = Vec::from_iter(said.lines().filter(|line| line.starts_with("Warning")));
+    let are_of_backups = warnings.iter().all(|line| line.contains("its backups would end"));
+    assert!(!warnings.is_empty() && are_of_backups, "{said}");
     machine.sh(&format!("{COMPOSE} up --detach"));
     shop.check("return");
     assert_eq!(shop.inside("api", "sh -c 'echo $RELEASE'").unwrap(), "2");

@@ -1,19 +1,24 @@
 //! `skep down --to-compose`: gives a project back to `docker compose` on this machine.
 //!
-//! 1. `review` compares the services with the containers that Compose would create.
+//! 1. `review` compares the services with the containers that Compose would create, and
+//!    `features` lists what only Skep does for them.
 //! 2. Give Compose the images, and remove the stack. Named volumes and paths in place are
 //!    Compose's own, and need no copy.
 //! 3. Copy the volumes of the project's paths back into its folder.
-//! 4. Let Compose create the containers. Give them their host names and anonymous volumes.
-//! 5. Remove the volumes that were copied, and start the containers.
+//! 4. Turn the shared `networks` that no service uses any more into bridges.
+//! 5. Let Compose create the containers. Give them their host names and anonymous volumes.
+//! 6. Remove the volumes that were copied, and start the containers, apart from those of scheduled
+//!    jobs and stopped services.
 //!
-//! The swarm has all data until step 5. So after a failure, the command can be repeated, and
-//! `skep up` works too.
+//! The swarm has all data until step 6. So after a failure, the command can be repeated. `skep up`
+//! works too, unless a network was to be replaced.
 
+mod features;
 mod host_names;
+mod networks;
 mod review;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use skep_compose::{ComposeProject, Search, load_project, project_name};
 use skep_ctl_base::{
@@ -24,6 +29,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::task;
 use skep_objects::{
+    autoscale::replicas,
     one_off::purpose_of_service,
     task::{created_at, state},
 };
@@ -32,9 +38,10 @@ use skep_proto::{
     swarmkit::{Service, Task, TaskState, list_tasks_request::Filters},
 };
 
+pub use self::networks::SharedNetwork;
 use self::review::Reviewed;
 use super::{
-    compose_config::ComposeCommand,
+    compose_config::{ComposeCommand, Config},
     container::{self, Container},
     copies::Copies,
     journal::{self, Journal, ReturnJournal},
@@ -42,7 +49,7 @@ use super::{
     options, own_files, refusal,
 };
 use crate::{
-    project::{checkout, in_place, stored_project::StoredProject, volumes},
+    project::{checkout, choice, in_place, stored_project::StoredProject, volumes},
     stack::{
         files::invalid,
         list::{of_stack, services},
@@ -58,9 +65,12 @@ pub struct WayBack {
     services: Vec<Service>,
     /// The tasks of the stack.
     tasks: Vec<Task>,
-    /// Whether an interrupted command has compared the services, and may have removed some.
-    is_resumed: bool,
+    /// The journal of an interrupted command, which has compared the services and may have removed
+    /// some.
+    interrupted: Option<ReturnJournal>,
     profiles: Vec<String>,
+    /// The first file from which Compose reads variables. It may not exist.
+    env_file: PathBuf,
     copies: Copies,
     /// Compose as the user runs it, and with the stored variables that the project needs.
     plain_compose: ComposeCommand,
@@ -139,7 +149,8 @@ impl WayBack {
             old_containers: container::of_project(&machine.containers, stack),
             compose: plain_compose.clone().with_variables(variables),
             plain_compose,
-            is_resumed: interrupted.is_some(),
+            interrupted,
+            env_file: features::env_file(&search),
             profiles: search.source.profiles,
             tasks,
             machine,
@@ -174,19 +185,23 @@ impl WayBack {
                 let line = format!("Would copy volume {} to {}", part.volume, part.path.display());
                 session.output.line(one_line(&line))?;
             }
-            return session
-                .output
-                .line("Would create the containers with Docker Compose, and start them");
+            let line = "Would create the containers with Docker Compose, and start them";
+            return session.output.line(with_exceptions(line, &reviewed.unstarted));
         }
 
         self.prepare(&reviewed).await?;
         let service_ids = self.services.iter().map(|service| service.id.clone()).collect();
-        let begun = ReturnJournal { service_ids, profiles: self.profiles.clone() };
+        let begun = ReturnJournal {
+            service_ids,
+            profiles: self.profiles.clone(),
+            unstarted: reviewed.unstarted.clone(),
+            networks: reviewed.networks.clone(),
+        };
         journal::write(&self.machine, stack, &begun).await?;
         removal.remove_if_present(session, stack).await?;
         let copied = match self.hand_over(session, &reviewed).await {
             Ok(copied) => copied,
-            Err(failure) => return Err(self.give_up(failure).await),
+            Err(failure) => return Err(self.give_up(failure, &reviewed).await),
         };
 
         // If the copies stayed, a later `skep up` would run on the data of today.
@@ -218,14 +233,14 @@ impl WayBack {
                 session.output.line("The containers of Compose run again, on their own data")?;
             }
             // An earlier command was interrupted when it had copied all data.
-            None if self.is_resumed
+            None if self.interrupted.is_some()
                 && !has_copies
                 && !is_dry_run
                 && adopted.iter().any(Container::is_running) =>
             {
                 self.start(session, &[]).await?;
             }
-            None if !self.is_resumed && !has_copies => {
+            None if self.interrupted.is_none() && !has_copies => {
                 let line =
                     format!("Docker Compose has the project {stack} already, so nothing changes");
                 session.output.line(one_line(&line))?;
@@ -260,6 +275,9 @@ impl WayBack {
             copied.insert(part.volume);
         }
 
+        for network in &reviewed.networks {
+            network.replace(&session.connection, &self.machine).await?;
+        }
         self.machine.wait_for_free_names(self.project.name()).await;
         reviewed.images.apply(&self.machine).await?;
         // Containers from an interrupted adoption refer to networks that are gone.
@@ -279,7 +297,7 @@ impl WayBack {
     }
 
     /// Removes the containers that this command has created, which would keep `skep up` out.
-    async fn give_up(&self, failure: Failure) -> Failure {
+    async fn give_up(&self, failure: Failure, reviewed: &Reviewed) -> Failure {
         let remove = async {
             for container in self.containers().await? {
                 self.machine.engine.delete(&format!("containers/{}?v=1", container.id())).await?;
@@ -287,7 +305,9 @@ impl WayBack {
             self.machine.remove_networks(self.project.name()).await
         };
         let can_deploy = self.old_containers.is_empty() && remove.await.is_ok();
-        let other = if can_deploy { ", or run 'skep up'" } else { "" };
+        // Only this command connects the containers that have left a shared network.
+        let other =
+            if can_deploy && reviewed.networks.is_empty() { ", or run 'skep up'" } else { "" };
         eprintln!(
             "Warning: the project is down, and the swarm still has all its data; repeat the command{other}"
         );
@@ -296,8 +316,7 @@ impl WayBack {
 
     /// Starts the containers. `left` has the volumes whose data no container has got.
     async fn start(&self, session: &mut Session, left: &[String]) -> Result<(), Failure> {
-        let up = ["up", "--detach", "--no-recreate", "--pull", "never", "--no-build"];
-        self.compose.run(&up).await.inspect_err(|_| {
+        let unstarted = self.start_containers().await.inspect_err(|_| {
             eprintln!(
                 "Warning: Compose has the data now; remove the cause, and repeat the command"
             );
@@ -305,15 +324,45 @@ impl WayBack {
         journal::remove(&self.machine, self.project.name()).await?;
 
         if left.is_empty() {
-            return session
-                .output
-                .line("Docker Compose has started the project, on its current data");
+            let line = "Docker Compose has started the project, on its current data";
+            return session.output.line(with_exceptions(line, &unstarted));
         }
         eprintln!(
             "Warning: no container of Compose mounts these volumes, so they stay in the swarm: {}; 'skep volume export' writes one to a file",
             one_line(&left.join(", "))
         );
-        session.output.line("Docker Compose has started the project")
+        session.output.line(with_exceptions("Docker Compose has started the project", &unstarted))
+    }
+
+    /// Runs `docker compose up`, and returns the keys of the services that it has left out.
+    async fn start_containers(&self) -> Result<Vec<String>, Failure> {
+        let config = self.compose.config().await?;
+        let unstarted = self.unstarted(&config);
+        let mut up = vec!["up", "--detach", "--no-recreate", "--pull", "never", "--no-build"];
+        if !unstarted.is_empty() {
+            let started = Vec::from_iter(config.keys().filter(|key| !unstarted.contains(key)));
+            if started.is_empty() {
+                return Ok(unstarted);
+            }
+            // Compose still keeps the order among the services that are named.
+            up.extend(["--no-deps", "--"]);
+            up.extend(started.into_iter().map(String::as_str));
+        }
+        self.compose.run(&up).await?;
+        Ok(unstarted)
+    }
+
+    /// Returns the keys of the services that get containers, but must not start: scheduled jobs,
+    /// and stopped services.
+    fn unstarted(&self, config: &Config) -> Vec<String> {
+        let mut keys = self.scheduled_keys(config);
+        let is_stopped = |service: &&Service| service.spec.as_ref().and_then(replicas) == Some(0);
+        let stopped = self.services.iter().filter(is_stopped);
+        keys.extend(stopped.map(|it| choice::key(self.project.name(), it.name()).to_owned()));
+        keys.extend(self.interrupted.iter().flat_map(|journal| journal.unstarted.clone()));
+
+        let has_containers = |key: &&String| config.setup(key).replicas != Some(0);
+        config.keys().filter(|key| keys.contains(*key)).filter(has_containers).cloned().collect()
     }
 
     /// Reads the containers that Compose has now for the active services.
@@ -323,6 +372,15 @@ impl WayBack {
         own.retain(|container| self.project.has_service(container.key()));
         Ok(own)
     }
+}
+
+/// Completes a line about the start of the project with the services that do not start.
+fn with_exceptions(line: &str, unstarted: &[String]) -> String {
+    if unstarted.is_empty() {
+        return line.to_owned();
+    }
+    let keys = unstarted.join(", ");
+    one_line(&format!("{line}. Scheduled jobs and stopped services do not start: {keys}"))
 }
 
 /// Whether the last task of a service has done its work. Its profile would let it run again.

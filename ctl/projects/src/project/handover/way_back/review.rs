@@ -10,8 +10,13 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::is_pinned_from;
 use skep_objects::{
-    autoscale::replicas, dns_names::attachments, holder::is_holder, host_paths, https::is_routed,
-    labels::STACK, swarm_images::has_registry, task::created_at, volumes::mounts,
+    dns_names::attachments,
+    holder::is_holder,
+    host_paths,
+    labels::{self, STACK},
+    swarm_images::has_registry,
+    task::created_at,
+    volumes::mounts,
 };
 use skep_proto::{
     skep::ListLocalVolumesRequest,
@@ -19,7 +24,7 @@ use skep_proto::{
 };
 use skep_records::image_updates::image_of;
 
-use super::{WayBack, has_completed};
+use super::{SharedNetwork, WayBack, has_completed};
 use crate::project::{
     choice,
     handover::{
@@ -43,6 +48,10 @@ pub struct Reviewed {
     pub images: Handover,
     /// The containers that will be removed, each with the targets of its configs and secrets.
     pub replaced: Vec<(Container, Vec<PathBuf>)>,
+    /// The keys of the services whose containers are created, and not started.
+    pub unstarted: Vec<String>,
+    /// The shared networks that become bridges.
+    pub networks: Vec<SharedNetwork>,
 }
 
 impl WayBack {
@@ -56,20 +65,25 @@ impl WayBack {
         let config = self.compose.config().await?;
         let networks = Network::list(connection, Selection::default()).await;
         let networks = networks.map_err(Failure::call("list networks"))?;
+        let others = Service::list(connection, Selection::default()).await;
+        let mut others = others.map_err(Failure::call("list services"))?;
+        others.retain(|service| labels::stack(service) != Some(self.project.name()));
         self.check_external(&config, &networks).await?;
-        self.check_own_networks(connection, &networks).await?;
+        self.check_own_networks(&networks, &others)?;
         self.check_names(&config)?;
         self.check_named_volumes(connection).await?;
         self.copies.check(connection, &self.machine).await?;
 
-        let mut reviewed = Reviewed::default();
+        let mut reviewed = Reviewed { unstarted: self.unstarted(&config), ..Reviewed::default() };
         reviewed.replaced.extend(self.old_containers.iter().map(|old| (old.clone(), Vec::new())));
         let mut differences = Vec::new();
         for key in config.keys() {
             differences.extend(self.of_service(key, &config, &networks, &mut reviewed).await?);
         }
         differences.append(&mut reviewed.images.differences);
-        differences.extend(self.of_project(&config).await);
+        differences.extend(self.of_project(&config));
+        differences.extend(self.lost_features(connection, &config).await?);
+        reviewed.networks = self.plan_networks(connection, &config, (&networks, &others)).await?;
 
         confirm(&differences, Answer { is_yes, is_dry_run })?;
         Ok(reviewed)
@@ -82,11 +96,14 @@ impl WayBack {
                 "Compose cannot use {name}, an external secret or config; give it a 'file' instead"
             )));
         }
+        // An interrupted command may have removed a network, and not created its bridge yet.
+        let replaced = Vec::from_iter(self.interrupted.iter().flat_map(|it| &it.networks));
         for name in config.external("networks") {
             let is_usable = match networks.iter().find(|network| network.name() == name) {
                 Some(network) => {
                     name == "host" || network.spec.as_ref().is_some_and(|it| it.attachable)
                 }
+                None if replaced.iter().any(|shared| shared.name == name) => true,
                 None => self.machine.engine.find(&format!("networks/{name}")).await?.is_some(),
             };
             if !is_usable {
@@ -98,21 +115,15 @@ impl WayBack {
         Ok(())
     }
 
-    /// Refuses if a network of the stack could not be removed.
-    async fn check_own_networks(
-        &self,
-        connection: &Connection,
-        networks: &[Network],
-    ) -> Result<(), Failure> {
+    /// Refuses if a network of the stack could not be removed. `others` has the services of other
+    /// stacks.
+    fn check_own_networks(&self, networks: &[Network], others: &[Service]) -> Result<(), Failure> {
         let stack = self.project.name();
         let is_own = |labels: Option<&skep_proto::swarmkit::Annotations>| {
             labels.is_some_and(|it| it.labels.get(STACK).is_some_and(|name| name == stack))
         };
-        let all = Service::list(connection, Selection::default()).await;
-        let all = all.map_err(Failure::call("list services"))?;
         let others =
-            all.iter().filter_map(|service| Some((service.name(), service.spec.as_ref()?)));
-        let others = Vec::from_iter(others.filter(|(_, spec)| !is_own(spec.annotations.as_ref())));
+            Vec::from_iter(others.iter().filter_map(|it| Some((it.name(), it.spec.as_ref()?))));
 
         let specs = networks.iter().filter_map(|it| Some((it, it.spec.as_ref()?)));
         for (network, _) in specs.filter(|(_, spec)| is_own(spec.annotations.as_ref())) {
@@ -204,7 +215,8 @@ impl WayBack {
 
         let next = config.setup(key).with_image(&image);
         let (Some(service), Some(spec)) = (service, spec) else {
-            if !self.services.is_empty() && !self.is_resumed && next.replicas != Some(0) {
+            let starts = next.replicas != Some(0) && reviewed.unstarted.iter().all(|it| it != key);
+            if starts && !self.services.is_empty() && self.interrupted.is_none() {
                 found.push(Difference::new(key, "it does not run, and would start".into(), REMEDY));
             }
             return Ok(found);
@@ -212,19 +224,6 @@ impl WayBack {
         let now = self.setup_of(spec, networks).with_image(&image);
         found.extend(Comparison { key, now: &now, next: &next, remedy: REMEDY }.differences());
         found.extend(self.of_machine(key, service));
-        let is_running = |other: &Service| other.spec.as_ref().and_then(replicas) != Some(0);
-        if now.replicas == Some(0)
-            && next.replicas != Some(0)
-            && self.services.iter().any(is_running)
-        {
-            let remedy = format!("first run 'skep start {key}', or write 'scale: 0'");
-            found.push(Difference::new(key, "it is stopped, and would start".into(), remedy));
-        }
-        if is_routed(spec) {
-            let what =
-                "its site would go offline, because Skep's proxy serves only services".into();
-            found.push(Difference::new(key, what, "give it a port or another proxy"));
-        }
 
         let payloads = Vec::from_iter(now.payloads.into_keys());
         let containers =
@@ -271,7 +270,7 @@ impl WayBack {
     }
 
     /// Lists the differences that belong to no service of the files.
-    async fn of_project(&self, config: &Config) -> Vec<Difference> {
+    fn of_project(&self, config: &Config) -> Vec<Difference> {
         let stack = self.project.name();
         let mut found = Vec::new();
         for service in self.services.iter().filter(|it| !has_completed(it, &self.tasks)) {
@@ -287,17 +286,6 @@ impl WayBack {
             let what = format!("it uses {}, whose files would be replaced", path.display());
             let remedy = format!("first run 'docker stop {}'", other.name());
             found.push(Difference::new(other.name(), what, remedy));
-        }
-
-        let stored = &self.record.stored_variables;
-        if !stored.is_empty() && self.plain_compose.config().await.ok().as_ref() != Some(config) {
-            let what =
-                format!("the next 'docker compose up' would lack the stored {}", stored.join(", "));
-            found.push(Difference::new(
-                stack,
-                what,
-                "add what 'skep env ls --show-values' prints to .env",
-            ));
         }
         found
     }

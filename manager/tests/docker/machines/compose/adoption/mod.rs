@@ -3,4 +3,5 @@
 mod differential;
 mod random;
 mod remedies;
+mod way_back;
 mod ways;

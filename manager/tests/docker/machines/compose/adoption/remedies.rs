@@ -124,10 +124,11 @@ async fn a_shared_network_is_replaced_without_a_restart_of_the_neighbour() {
     reaches("site");
     reaches("site-web-1");
 
-    site.sh("skep down --to-compose");
-    reaches("site");
     proxy.save("networks: [front]", external);
     proxy.sh(ADOPT);
+    site.sh("skep down --to-compose");
+    proxy.sh("skep down --to-compose");
+    reaches("site");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -165,7 +165,9 @@ async fn a_project_goes_through_an_adoption_an_update_a_backup_a_rollback_and_th
     check("skep exec", 1);
     assert_eq!(super::vpn::leaks(&home), 0);
 
-    home.sh("skep down --to-compose");
+    let said = home.sh("skep down --to-compose --yes");
+    let mut warnings = said.lines().filter(|line| line.starts_with("Warning"));
+    assert!(warnings.all(|line| line.contains("its backups would end")), "{said}");
     check("docker compose exec -T", 1);
     home.wait_for_held(0);
 }

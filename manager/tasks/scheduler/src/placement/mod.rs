@@ -21,9 +21,9 @@ pub fn node_accepts_tasks(node: &Node) -> bool {
     node.is_ready() && is_active(node) && can_run_tasks(node)
 }
 
-/// Whether the node may attach a plain container to a network. Its availability does not count: such
-/// a container cannot move, and the node of a rebooting machine is drained until its engine has
-/// started its containers.
+/// Whether the node may attach a plain container to a network. Its availability does not count:
+/// such a container cannot move, and the node of a rebooting machine is drained until its engine
+/// has started its containers.
 pub(crate) fn node_accepts_attachments(node: &Node) -> bool {
     node.is_ready() && can_run_tasks(node)
 }

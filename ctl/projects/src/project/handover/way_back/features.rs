@@ -147,7 +147,8 @@ fn variables_remedy(stack: &str, file: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::{
-        Annotations, ContainerSpec, Mount, TaskSpec, mount::Type, task_spec::Runtime,
+        Annotations, ContainerSpec, Mount, ReplicatedService, TaskSpec, mount::Type,
+        service_spec::Mode, task_spec::Runtime,
     };
 
     use super::*;
@@ -166,6 +167,7 @@ mod tests {
                 labels,
                 ..Default::default()
             }),
+            mode: Some(Mode::Replicated(ReplicatedService { replicas: 1 })),
             task: Some(TaskSpec { runtime, ..Default::default() }.into()),
             ..Default::default()
         };

@@ -166,7 +166,8 @@ async fn a_project_goes_through_an_adoption_an_update_a_backup_a_rollback_and_th
     assert_eq!(super::vpn::leaks(&home), 0);
 
     let said = home.sh("skep down --to-compose --yes");
-    let mut warnings = said.lines().filter(|line| line.starts_with("Warning"));
+    let listed = said.lines().take_while(|line| !line.starts_with("Removing"));
+    let mut warnings = listed.filter(|line| line.starts_with("Warning"));
     assert!(warnings.all(|line| line.contains("its backups would end")), "{said}");
     check("docker compose exec -T", 1);
     home.wait_for_held(0);

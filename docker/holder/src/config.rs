@@ -21,7 +21,7 @@ const DEFAULTS: [&str; 3] = ["MaskedPaths", "ReadonlyPaths", "CgroupnsMode"];
 pub fn of_real(holder: &Value, plan: &Value, owner: Option<&str>, files: &[Value]) -> Value {
     let (mut config, mut host) = (holder["Config"].clone(), holder["HostConfig"].clone());
     config["Image"] = holder["Image"].clone();
-    config["Labels"] = labels(holder);
+    config["Labels"] = labels(holder, plan);
     config["ExposedPorts"] = Value::Null;
     host["Mounts"] = mounts(holder).chain(files.iter().cloned()).collect();
     host["AutoRemove"] = true.into();
@@ -61,12 +61,14 @@ pub fn is_of_vpn(holder: &Value, plan: &Value) -> bool {
         || holder["HostConfig"]["Sysctls"]["net.ipv4.conf.all.src_valid_mark"] == "1"
 }
 
-/// The user's labels stay on the holder, because proxies need the container with the address.
-fn labels(holder: &Value) -> Value {
+/// Returns the labels of the task, and those of the plan. The user's other labels stay on the
+/// holder, which has the address and the log.
+fn labels(holder: &Value, plan: &Value) -> Value {
     let all = holder["Config"]["Labels"].as_object().into_iter().flatten();
     let of_task = all.filter(|(name, _)| name.starts_with("com.docker.swarm."));
-    let of_task = of_task.map(|(name, value)| (name.as_str(), value.clone()));
-    of_task.chain([(HELD_BY_LABEL, holder["Id"].clone())]).collect()
+    let planned = plan["Labels"].as_object().into_iter().flatten();
+    let labels = planned.chain(of_task).map(|(name, value)| (name.as_str(), value.clone()));
+    labels.chain([(HELD_BY_LABEL, holder["Id"].clone())]).collect()
 }
 
 /// Returns the holder's mounts without its own. Its anonymous volumes are mounted by name, so that

@@ -15,6 +15,7 @@ pub mod canary;
 pub mod clones;
 pub mod cluster;
 pub mod cluster_volumes;
+pub mod compose_containers;
 pub mod constraint;
 pub mod containers;
 pub mod cron;

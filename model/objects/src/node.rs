@@ -101,7 +101,7 @@ pub fn check_version(node: &Node) -> Result<(), TooOld> {
     skep_version(node).map_or(Ok(()), version::check)
 }
 
-fn skep_version(node: &Node) -> Option<&str> {
+pub(crate) fn skep_version(node: &Node) -> Option<&str> {
     let engine = node.description.as_ref()?.engine.as_ref()?;
     engine.engine_version.strip_prefix(SKEP_VERSION_PREFIX)
 }

@@ -149,7 +149,7 @@ fn two_writers(spec: &ServiceSpec) -> Option<String> {
 
 /// Warns if replicas of a sticky service may write to the same volume. Each is meant to have its
 /// own.
-fn replicas_on_one_volume(spec: &ServiceSpec) -> Option<String> {
+pub fn replicas_on_one_volume(spec: &ServiceSpec) -> Option<String> {
     let has_replicas = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas > 1);
     if !has_replicas || has_one_per_node(spec) || crate::sticky::label(spec) != Some(true) {
         return None;

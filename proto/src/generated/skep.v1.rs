@@ -2405,6 +2405,12 @@ pub struct ProjectRecord {
     pub adoption: ::core::option::Option<project_record::Adoption>,
     #[prost(message, repeated, tag = "18")]
     pub inputs: ::prost::alloc::vec::Vec<ProjectInput>,
+    /// The container_name of each service; empty for one that has none. Programs of 0.8 drop this field.
+    #[prost(btree_map = "string, string", tag = "19")]
+    pub container_names: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {

@@ -95,10 +95,6 @@ fn check_guest(draft: &Draft, owner: &str, context: &Context, report: &mut Repor
             format_args!("it must run on the node of {owner}: let it be replicated"),
         );
     }
-    if draft.container.labels.keys().any(|name| name.starts_with("traefik.http.")) {
-        let what = "Traefik finds no address for it";
-        report.warn(&entry, what, format!("move its labels for Traefik to {owner}"));
-    }
     report.change(&entry, format!("it runs in the network of {owner}, while that is healthy"));
 }
 

@@ -9,7 +9,7 @@ use skep_objects::{
 };
 use skep_proto::swarmkit::port_config::Protocol;
 
-use super::{Context, draft::Draft, report::Report};
+use super::{Context, draft::Draft, networks, report::Report};
 use crate::{Error, forms::Entry};
 
 const PREFIX: &str = "traefik.";
@@ -40,6 +40,12 @@ pub fn copy_labels(
             continue;
         }
         let entry = draft.entry.get("labels").unwrap_or(draft.entry.clone());
+
+        if let Some(owner) = networks::owner(&draft.entry, report) {
+            let what = format!("Skep's proxy finds no address for a guest of {owner}");
+            report.note(&entry, what, format!("to use it, move the labels for Traefik to {owner}"));
+            continue;
+        }
 
         // Joining unasked would publish a service whose labels were meant for a laptop.
         let mut networks = draft.task.networks.iter().map(|network| network.target.clone());

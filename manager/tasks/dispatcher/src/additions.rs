@@ -1,16 +1,16 @@
 //! Adds the values to a task that an engine needs to create its container, but that the stored spec
-//! lacks: the daemon's socket, a pull token, a holder, the stop time and the host name.
-//! [`super::sent_task`] decides when they are sent.
+//! lacks: the daemon's socket, a pull token, a holder, the stop time, the host name and the labels
+//! of Compose. [`super::sent_task`] decides when they are sent.
 
 use skep_objects::{
-    host_names,
+    compose_containers, host_names,
     stop_time::{self, StopTime},
     swarm_images::Name,
 };
 use skep_proto::{pairing::mounts_docker_socket, swarmkit::Task};
 use skep_store::Tables;
 
-use super::{docker_socket, holder};
+use super::{container_labels, docker_socket, holder};
 
 /// Whether the task may get additions. This depends only on what never changes: its spec, and
 /// the labels that its service had when it was created.
@@ -18,6 +18,7 @@ pub fn apply_to(task: &Task) -> bool {
     task.spec.as_deref().is_some_and(|spec| {
         mounts_docker_socket(spec) || Name::of_task(spec).is_some() || StopTime::of(spec).is_some()
     }) || host_names::of_task(task).is_some()
+        || compose_containers::labels_of(task).is_some()
         || skep_objects::holder::is_needed(task.spec.as_deref())
 }
 
@@ -25,6 +26,7 @@ pub fn apply_to(task: &Task) -> bool {
 pub fn add(tables: &Tables, task: &mut Task) {
     docker_socket::redirect(tables, task);
     add_pull_token(tables, task);
+    container_labels::add_those_of_compose(task);
     holder::wrap(tables, task);
     add_stop_time(task);
     if let Some(name) = host_names::of_task(task)

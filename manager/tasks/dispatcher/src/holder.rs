@@ -21,6 +21,8 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
+use super::container_labels::split_from_holder;
+
 /// The folder of a node whose pair has ended since the task was scheduled. If the program is not
 /// there, the engine rejects the task.
 const DEFAULT_FOLDER: &str = "/var/lib/skep/holder";
@@ -53,6 +55,7 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
         "Config": take_config(container, grace_period),
         "HostConfig": host_config,
         "Files": files(container),
+        "Labels": split_from_holder(&mut container.labels, fields.network_of.is_some()),
         "NetworkOf": fields.network_of,
         "IsRestarted": is_restarted,
         "Service": service,

@@ -26,6 +26,7 @@ mod assignment_stream;
 mod assignment_tests;
 mod brake;
 mod clones;
+mod container_labels;
 mod deferred;
 mod dependencies;
 mod docker_socket;

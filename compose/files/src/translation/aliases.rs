@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 
 use super::{Context, draft::Draft, report::Report};
-use crate::Error;
+use crate::{Error, forms::Entry};
 
 /// Adds the names of `container_name`, `hostname` and `links`, and those of adopted containers.
+/// Records each `container_name`, by which Docker's clients find the task.
 pub fn add(
     drafts: &mut [Draft],
     external: &[String],
@@ -13,6 +14,8 @@ pub fn add(
     report: &mut Report,
 ) -> Result<(), Error> {
     for draft in drafts.iter_mut() {
+        let written = draft.entry.read_or_default("container_name", Entry::owned)?;
+        report.record.container_names.insert(draft.name().to_owned(), written);
         if let Some(entry) = draft.entry.get("container_name")
             && add_alias(draft, entry.text()?, |_| true)
         {

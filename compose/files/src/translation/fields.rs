@@ -54,7 +54,7 @@ fn split_commands(owner: &Entry, node: &mut Node, report: &mut Report) -> Result
         let command = command::split(line).map_err(|cause| entry.refuse(cause))?;
         if let Some(operator) = command.cut_at {
             let what = format!("it ends before '{operator}', as under Compose");
-            report.warn(&entry, what, "to use a shell, write sh -c '…'");
+            report.warn_unless_adopted(&entry, what, "to use a shell, write sh -c '…'");
         }
         let words = command.words.into_iter().map(|word| edit::text(&entry, word));
         edit::set(node, &[field], edit::list(&entry, words));

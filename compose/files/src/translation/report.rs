@@ -1,6 +1,9 @@
 //! Collects the notes, warnings and errors of a translation.
 
-use std::{collections::BTreeSet, fmt::Display};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use indexmap::IndexSet;
 use skep_proto::skep::ProjectRecord;
@@ -10,6 +13,7 @@ use crate::{Error, Note, Objects, forms::Entry, grouped};
 
 pub struct Report<'r> {
     ignored: &'r [String],
+    is_adoption: bool,
     changes: IndexSet<Note>,
     notes: IndexSet<Note>,
     warnings: IndexSet<Note>,
@@ -32,6 +36,7 @@ impl<'r> Report<'r> {
     pub fn new(context: &'r Context) -> Report<'r> {
         Report {
             ignored: &context.ignored,
+            is_adoption: context.adopted.is_some(),
             changes: IndexSet::new(),
             notes: IndexSet::new(),
             warnings: IndexSet::new(),
@@ -48,6 +53,7 @@ impl<'r> Report<'r> {
                 salt: context.record.salt.clone(),
                 in_place: context.in_place.clone(),
                 host_names: context.record.host_names.clone(),
+                container_names: running_container_names(context),
                 ..Default::default()
             },
             postponed: BTreeSet::new(),
@@ -69,14 +75,24 @@ impl<'r> Report<'r> {
         self.notes.insert(Note::of_project(what));
     }
 
-    /// Adds a warning like [`Report::warn`], but about the whole project.
-    pub fn warn_of_project(&mut self, what: String) {
-        self.warnings.insert(Note::of_project(what));
-    }
-
-    /// Records something that is probably a mistake.
+    /// Records something that is probably a mistake. An adoption asks about it.
     pub fn warn(&mut self, entry: &Entry, what: impl Into<String>, instead: impl Into<String>) {
         self.warnings.insert(Note::new(entry.location(), &entry.path, what, instead));
+    }
+
+    /// Records a probable mistake that has the same effect under Compose. An adoption does not
+    /// change it, and so gets only a note.
+    pub fn warn_unless_adopted(
+        &mut self,
+        entry: &Entry,
+        what: impl Into<String>,
+        instead: impl Into<String>,
+    ) {
+        self.add_unless_adopted(Note::new(entry.location(), &entry.path, what, instead));
+    }
+
+    fn add_unless_adopted(&mut self, warning: Note) {
+        if self.is_adoption { &mut self.notes } else { &mut self.warnings }.insert(warning);
     }
 
     /// Records a mount that gets a new, empty volume, although it may have data under Compose.
@@ -129,11 +145,11 @@ impl<'r> Report<'r> {
     ) -> Result<Translation, Vec<Error>> {
         if !self.missing_paths.is_empty() {
             let paths = Vec::from_iter(std::mem::take(&mut self.missing_paths)).join(", ");
-            self.warn_of_project(format!(
+            self.add_unless_adopted(Note::of_project(format!(
                 "these paths do not exist, and start as empty volumes: {paths}. That is right for \
                  a new project; if they have data in another checkout, copy it in with 'skep \
                  volume import --replace --stop'"
-            ));
+            )));
         }
 
         match objects {
@@ -159,6 +175,13 @@ impl<'r> Report<'r> {
         self.refusals.dedup();
         Err(self.refusals)
     }
+}
+
+/// Returns the recorded `container_name` of each running service. The deployment may leave some out.
+fn running_container_names(context: &Context) -> BTreeMap<String, String> {
+    let mut names = context.record.container_names.clone();
+    names.retain(|service, _| context.running.contains_key(service));
+    names
 }
 
 fn sorted(notes: IndexSet<Note>) -> Vec<Note> {

@@ -137,7 +137,7 @@ fn check_home(
     } else if of_user.is_some() {
         let what =
             format!("{path} is a path on the nodes, because sudo makes {home} the home folder");
-        report.warn(entry, what, "write the path that you mean in full");
+        report.warn_unless_adopted(entry, what, "write the path that you mean in full");
     } else {
         let what = format!("{path} is a path on the nodes, not on this machine");
         report.note(entry, what, "write it in full, or other users deploy another path");

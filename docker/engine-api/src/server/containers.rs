@@ -26,9 +26,8 @@ use skep_proto::skep::{
         self as Operation, CreateExec, GetArchive, Inspect, InspectExec, Logs, PutArchive,
         ResizeExec, StartExec, StatPath, Stats,
     },
-    ExecOptions, ListContainersRequest, TaskContainer,
+    ExecOptions, TaskContainer,
     container_frame::Kind,
-    list_containers_request::Subject,
 };
 
 use super::{
@@ -38,6 +37,7 @@ use super::{
     engine::{self, RequestedVersion},
     error::ApiError,
     local,
+    task_lookup::{find_tasks, is_container_id},
 };
 use crate::json;
 
@@ -138,32 +138,21 @@ pub(super) async fn fallback(
     let answer = local::answer(context.clone(), request).await;
     if answer.as_ref().map_or_else(ApiError::status, Response::status) == StatusCode::NOT_FOUND
         && let Some(id) = id
-        && let [TaskContainer { is_running: true, name, hostname, .. }] =
-            &on_other_nodes(&context, &id).await[..]
+        && let [TaskContainer { is_running: true, task_id, name, hostname, .. }] =
+            &find_tasks(&context, &id).await[..]
     {
-        let text = format!(
-            "the container of {name} runs on {hostname}, and only exec, cp, logs, inspect and stats reach it from here. Ask the Docker Engine of that node, as in docker -H ssh://NODE"
-        );
+        let text = if is_container_id(&id) || id.ends_with(task_id) {
+            format!(
+                "the container of {name} runs on {hostname}, and only exec, cp, logs, inspect and stats reach it from here. Ask the Docker Engine of that node, as in docker -H ssh://NODE"
+            )
+        } else {
+            format!(
+                "{id} is the task {name}, and only exec, cp, logs, inspect and stats find it by that name. To restart or stop it, use skep restart or skep stop in the project's folder"
+            )
+        };
         return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
     }
     answer
-}
-
-/// Finds the task containers with this ID or name in the swarm. Returns none if the paired engine
-/// has such a container.
-async fn on_other_nodes(context: &Context, id: &str) -> Vec<TaskContainer> {
-    if let Some(engine) = &context.engine
-        && engine
-            .pass(engine::get(&format!("/containers/{id}/json")))
-            .await
-            .is_ok_and(|found| found.status() != StatusCode::NOT_FOUND)
-    {
-        return Vec::new();
-    }
-    let request = ListContainersRequest { subject: Some(Subject::Container(id.to_owned())) };
-    // A node that is no manager knows only its own containers.
-    let found = context.backend.containers().list_containers(request).await;
-    found.map(|found| found.into_inner().containers).unwrap_or_default()
 }
 
 async fn call_for_container(
@@ -171,13 +160,21 @@ async fn call_for_container(
     id: &str,
     operation: Operation,
 ) -> Result<Option<ContainerCall>, ApiError> {
-    match &on_other_nodes(context, id).await[..] {
+    match &find_tasks(context, id).await[..] {
         [] => Ok(None),
         [one] if one.is_restricted && operation == Inspect => {
             Ok(Some(ContainerCall::new(&one.task_id, Operation::State)))
         }
         [one] => Ok(Some(ContainerCall::new(&one.task_id, operation))),
-        _ => Err(ApiError::bad_request(format!("multiple IDs found with provided prefix: {id}"))),
+        _ if is_container_id(id) => {
+            Err(ApiError::bad_request(format!("multiple IDs found with provided prefix: {id}")))
+        }
+        several => {
+            let shown = |it: &TaskContainer| format!("{}.{}", it.name, it.task_id);
+            let names = Vec::from_iter(several.iter().map(shown)).join(", ");
+            let text = format!("several tasks have the name {id}; use one of these names: {names}");
+            Err(ApiError::bad_request(text))
+        }
     }
 }
 

@@ -46,6 +46,7 @@ mod stock_swarm;
 mod swarm;
 mod swarm_networks;
 mod system;
+mod task_lookup;
 mod tasks;
 #[cfg(test)]
 mod tests;

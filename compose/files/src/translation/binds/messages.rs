@@ -106,11 +106,11 @@ impl Binds<'_, '_> {
             }
             _ if guess::is_file_name(&source.relative) => {
                 let what = what("an empty folder, because it is missing or empty");
-                report.warn(entry, what, "create it if it is meant to be a file");
+                report.warn_unless_adopted(entry, what, "create it if it is meant to be a file");
             }
             _ if !place.is_written => {
                 let what = what("which stays empty, because no service writes to it");
-                report.warn(entry, what, "add its files, or remove the mount");
+                report.warn_unless_adopted(entry, what, "add its files, or remove the mount");
             }
             _ if path.exists() => report.note(entry, what("and starts empty"), ""),
             // A fresh clone of a project that has data elsewhere looks just like a new project.

@@ -4,6 +4,7 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use skep_objects::{
+    compose_containers,
     containers::{self, container_id, is_running, reporter},
     names,
     one_off::{Purpose, purpose_of_task},
@@ -19,7 +20,7 @@ use skep_proto::{
     swarmkit::{Node, Task},
 };
 use skep_raft_group::RaftGroup;
-use skep_store::Store;
+use skep_store::{Store, Tables};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -102,7 +103,7 @@ impl ContainersService {
         let view = self.store.view();
         let (service, tasks) = match subject {
             Subject::Task(given) => containers::by_task(&view, given),
-            Subject::Container(given) => (None, containers::by_container(&view, given)),
+            Subject::Container(given) => (None, by_container(&view, given)),
         };
         let container = |task: &Task| TaskContainer {
             task_id: task.id.clone(),
@@ -116,6 +117,16 @@ impl ContainersService {
             service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
         }
     }
+}
+
+/// Finds the tasks whose container has this name or ID, or would have this name under Compose.
+fn by_container<'t>(tables: &'t Tables, given: &str) -> Vec<&'t Task> {
+    let tasks = containers::by_container(tables, given);
+    if !tasks.is_empty() {
+        return tasks;
+    }
+    let record_of = |stack: &str| skep_records::get_readable(tables, &[stack]).unwrap_or_default();
+    compose_containers::by_name(tables, given, record_of)
 }
 
 /// Streams the node's frames up to and including its end frame. Anything else that stops them is an

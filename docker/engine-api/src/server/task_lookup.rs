@@ -1,0 +1,60 @@
+//! Decides whether a name or an ID means a container of the paired engine, or a task of the swarm.
+
+use axum::body::to_bytes;
+use http::StatusCode;
+use serde_json::Value;
+use skep_objects::labels::COMPOSE_PROJECT;
+use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_request::Subject};
+
+use super::{Context, engine};
+
+/// The length of Docker's short ID.
+const ID_DIGITS_MIN: usize = 12;
+const INSPECTION_BYTES_MAX: usize = 4 << 20;
+
+/// Whether this can only be the ID of a container. A shorter text, such as `db`, can be a name.
+pub(super) fn is_container_id(given: &str) -> bool {
+    given.len() >= ID_DIGITS_MIN && given.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Finds the tasks whose containers have this ID or name, or would have this name under Compose.
+/// Returns none if the request is for a container of the paired engine.
+pub(super) async fn find_tasks(context: &Context, given: &str) -> Vec<TaskContainer> {
+    let Some(local) = inspect(context, given).await else { return list(context, given).await };
+    if is_container_id(given) {
+        return Vec::new();
+    }
+    // As with Docker, a name comes before the beginning of an ID.
+    if local["Name"].as_str().and_then(|name| name.strip_prefix('/')) != Some(given) {
+        return list(context, given).await;
+    }
+
+    // A stopped container of Compose does not hide the task that has replaced it.
+    let project = local["Config"]["Labels"][COMPOSE_PROJECT].as_str();
+    let Some(project) = project.filter(|_| local["State"]["Running"] == false) else {
+        return Vec::new();
+    };
+    let mut tasks = list(context, given).await;
+    let prefix = format!("{project}_");
+    tasks.retain(|task| task.name.starts_with(&prefix) && !given.ends_with(&task.task_id));
+    tasks
+}
+
+/// Returns the paired engine's answer about a container, which can be an error. Returns `None` if
+/// the engine has no such container, or does not answer.
+async fn inspect(context: &Context, given: &str) -> Option<Value> {
+    let request = engine::get(&format!("/containers/{given}/json"));
+    let response = context.engine.as_ref()?.pass(request).await.ok()?;
+    if response.status() == StatusCode::NOT_FOUND {
+        return None;
+    }
+    let body = to_bytes(response.into_body(), INSPECTION_BYTES_MAX).await.unwrap_or_default();
+    Some(serde_json::from_slice(&body).unwrap_or_default())
+}
+
+async fn list(context: &Context, given: &str) -> Vec<TaskContainer> {
+    let request = ListContainersRequest { subject: Some(Subject::Container(given.to_owned())) };
+    // A node that is no manager knows only its own containers.
+    let found = context.backend.containers().list_containers(request).await;
+    found.map(|found| found.into_inner().containers).unwrap_or_default()
+}

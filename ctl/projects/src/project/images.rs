@@ -225,13 +225,14 @@ impl Images {
         narrow_platforms(objects, &renewed);
     }
 
-    /// Names the lookups that have failed, and the volumes of images that lose their files.
-    pub fn warn(&self, objects: &Objects) {
-        let unnamed =
-            objects.services.iter().filter_map(|service| self.unnamed_warning(&service.spec));
-        for warning in warning(&self.lookups).into_iter().chain(unnamed) {
-            eprintln!("Warning: {}", one_line(&warning));
-        }
+    /// Returns a warning about the lookups that have failed.
+    pub fn lookup_warning(&self) -> Option<String> {
+        warning(&self.lookups)
+    }
+
+    /// Returns a warning for each service whose image has volumes that lose their files.
+    pub fn volume_warnings(&self, objects: &Objects) -> Vec<String> {
+        objects.services.iter().filter_map(|service| self.unnamed_warning(&service.spec)).collect()
     }
 
     /// Returns the image digests to record, by service. Those of inactive profiles are kept.

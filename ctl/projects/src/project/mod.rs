@@ -31,9 +31,10 @@ mod up;
 pub(crate) mod volumes;
 
 pub use down::Down;
+pub(crate) use handover::Adoption;
 pub use lifecycle::{Restart, Start, Stop};
 pub use logs::Logs;
 pub use ps::Ps;
 pub use run::Run;
-pub(crate) use steps::ComposeOptions;
+pub(crate) use steps::{ComposeOptions, Resolved};
 pub use up::Up;

@@ -137,11 +137,10 @@ impl ReleaseOptions {
         let rollout = RolloutOptions::without_deployment(self.yes);
         let sequence =
             Sequence { build: !self.no_build, login: Login::IfNeeded, ..Sequence::new(rollout) };
-        let mut context = options.check(session, &project).await?;
-        options.build(&sequence, &session.connection, &mut project, &mut context).await?;
-        let running = context.running.clone();
+        let mut resolved = options.resolve(&sequence, &session.connection, &mut project).await?;
         let Translation { mut objects, merges, .. } =
-            options.translate(&sequence, session, &project, context).await?;
+            options.translate(&sequence, &session.connection, &project, &mut resolved).await?;
+        let running = resolved.context.running;
 
         // New files for a service that serves visitors would be a deployment.
         let (connection, name) = (&session.connection.clone(), project.service_name(key));

@@ -8,7 +8,6 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
     question,
-    session::Session,
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
@@ -35,9 +34,9 @@ use crate::{
     sequence::Sequence,
     stack::{
         builds::ProjectBuilds,
-        deployments,
-        files::{invalid, warn_of_files},
+        files::{invalid, warnings_of_files},
         list::services,
+        messages::Messages,
     },
 };
 
@@ -70,6 +69,12 @@ pub struct ComposeOptions {
     pub adoption: Option<Arc<Adoption>>,
 }
 
+/// What a translation needs besides the project's files.
+pub struct Resolved {
+    pub context: Context,
+    images: Images,
+}
+
 impl ComposeOptions {
     /// Checks the fields of `--ignore`. Each may be written with its path, as the manual has it.
     pub fn ignoring(fields: &[String]) -> Result<ComposeOptions, Failure> {
@@ -83,16 +88,39 @@ impl ComposeOptions {
         Ok(ComposeOptions { ignored, ..ComposeOptions::default() })
     }
 
-    /// Checks the files, and reads what their translation must know about the swarm.
-    pub async fn check(
+    /// Reads what a translation must know about the swarm, builds the images, and looks the others
+    /// up.
+    pub async fn resolve(
         &self,
-        session: &Session,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &mut ComposeProject,
+    ) -> Result<Resolved, Failure> {
+        let mut context = self.check(connection, project, &sequence.rollout.messages).await?;
+        self.build(sequence, connection, project, &mut context).await?;
+        let images = self.look_up_images(sequence, connection, project, &mut context).await?;
+        Ok(Resolved { context, images })
+    }
+
+    /// Prints warnings that are no differences between a project under Compose and under Skep. An
+    /// adoption does not ask about them, and so gets notes.
+    pub fn warn_unless_adopted(&self, messages: &Messages, texts: Vec<String>) {
+        match self.adoption {
+            Some(_) => texts.iter().for_each(|text| messages.note(text)),
+            None => messages.warn_of_all(texts),
+        }
+    }
+
+    /// Checks the files, and reads what their translation must know about the swarm.
+    async fn check(
+        &self,
+        connection: &Connection,
         project: &ComposeProject,
+        messages: &Messages,
     ) -> Result<Context, Failure> {
-        let connection = &session.connection;
-        warn_of_files(project.files());
+        self.warn_unless_adopted(messages, warnings_of_files(project.files()));
         let ((), running, volumes, networks, origin) = tokio::join!(
-            warn_of_engine(connection),
+            warn_of_engine(connection, messages),
             running(connection, project.name()),
             volumes::list(connection, project.name()),
             Network::list(connection, Selection::default()),
@@ -133,7 +161,7 @@ impl ComposeOptions {
     }
 
     /// Gives the services with `build` their images.
-    pub async fn build(
+    async fn build(
         &self,
         sequence: &Sequence,
         connection: &Connection,
@@ -169,55 +197,24 @@ impl ComposeOptions {
         Ok(())
     }
 
-    /// Compares a first deployment with the containers on this machine. An adoption then stops
-    /// those of Compose. Returns whether it has, so that files may have changed.
-    async fn take_over(
+    /// Decides which image each name means.
+    async fn look_up_images(
         &self,
         sequence: &Sequence,
-        session: &mut Session,
-        planned: Planned<'_>,
-    ) -> Result<bool, Failure> {
-        let Planned { project, translation, context, .. } = planned;
-        let (objects, rollout) = (&translation.objects, &sequence.rollout);
-        let Some(adoption) = &self.adoption else {
-            if let Some(machine) = self.machine.as_ref().filter(|_| context.running.is_empty()) {
-                neighbours::confirm_writers(machine, project, objects, rollout)?;
-            }
-            return Ok(false);
-        };
-
-        adoption.review(&planned, rollout).await?;
-        if rollout.is_dry_run() {
-            return Ok(false);
-        }
-        // Plan first, so that no container is stopped for a deployment that the leader refuses.
-        let request = sequence.request(project.name(), project.files(), objects.clone());
-        deployments::plan(&session.connection, &request).await?;
-        adoption.stop(session).await?;
-        Ok(true)
-    }
-
-    /// Makes the objects, prints the warnings, and pins the images.
-    pub async fn translate(
-        &self,
-        sequence: &Sequence,
-        session: &mut Session,
+        connection: &Connection,
         project: &ComposeProject,
-        mut context: Context,
-    ) -> Result<Translation, Failure> {
-        let connection = &session.connection.clone();
-        let is_dry_run = sequence.rollout.is_dry_run();
+        context: &mut Context,
+    ) -> Result<Images, Failure> {
         let mut images = Images::new(self.pull, project.images().map_err(invalid)?);
         let nobody = Requester::User { local_registries: Vec::new() };
         images.requester = Requester::of(connection).await?.unwrap_or(nobody);
         // Only a deployment from the project's folder has a checkout. Edits and uploads have none.
         let is_from_folder = self.checkout.is_some();
         images.renews_latest = is_from_folder;
-        images.look_up(&context).await;
+        images.look_up(context).await;
         let is_new = context.running.is_empty() && self.stored_project.record().is_none();
-        let updates_images = self.pull == Some(PullPolicy::Always);
         match &self.adoption {
-            Some(adoption) if !updates_images => adoption.pin_images(&mut images).await?,
+            Some(adoption) if !self.updates_images() => adoption.pin_images(&mut images).await?,
             None if is_from_folder && is_new => {
                 let has_run = !self.seed.is_empty();
                 new_images::adopt(
@@ -231,42 +228,81 @@ impl ComposeOptions {
             }
             _ => {}
         }
-        new_images::review(&mut images, connection, &context, &sequence.rollout).await?;
-        images.read_configs(connection, project.name(), &mut context).await?;
+        new_images::review(&mut images, connection, context, &sequence.rollout).await?;
+        images.read_configs(connection, project.name(), context).await?;
+        Ok(images)
+    }
 
-        let mut translation = translate(project, &context)?;
-        images.pin(&mut translation.objects, &context).await;
-        let planned =
-            Planned { project, translation: &translation, context: &context, updates_images };
-        if self.take_over(sequence, session, planned).await? {
-            translation = translate(project, &context)?;
-            images.pin(&mut translation.objects, &context).await;
+    fn updates_images(&self) -> bool {
+        self.pull == Some(PullPolicy::Always)
+    }
+
+    /// Compares a first deployment with the containers on this machine. Changes nothing.
+    pub async fn review(
+        &self,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &ComposeProject,
+        (translation, context): (&Translation, &Context),
+    ) -> Result<(), Failure> {
+        let (rollout, updates_images) = (&sequence.rollout, self.updates_images());
+        match (&self.adoption, &self.machine) {
+            (Some(adoption), _) => {
+                let planned = Planned { project, translation, context, updates_images };
+                adoption.review(connection, &planned, rollout).await
+            }
+            (None, Some(machine)) if context.running.is_empty() => {
+                neighbours::confirm_writers(machine, project, &translation.objects, rollout)
+            }
+            _ => Ok(()),
         }
+    }
+
+    /// Makes the objects with pinned images, and prints the warnings. Changes nothing.
+    pub async fn translate(
+        &self,
+        sequence: &Sequence,
+        connection: &Connection,
+        project: &ComposeProject,
+        Resolved { context, images }: &mut Resolved,
+    ) -> Result<Translation, Failure> {
+        let (is_dry_run, messages) = (sequence.rollout.is_dry_run(), &sequence.rollout.messages);
+        let mut translation = translate(project, context)?;
+        images.pin(&mut translation.objects, context).await;
         if !translation.postponed.is_empty() {
             let request = sequence.request(project.name(), project.files(), translation.objects);
             context.restarting = restarts::unavoidable(connection, &request).await?;
-            translation = translate(project, &context)?;
-            images.pin(&mut translation.objects, &context).await;
+            translation = translate(project, context)?;
+            images.pin(&mut translation.objects, context).await;
         }
+
         translation.notes.extend(self.overridden(&translation));
         translation.notes.extend(
-            restarts::finished(connection, project.name(), &translation.objects, &context).await?,
+            restarts::finished(connection, project.name(), &translation.objects, context).await?,
         );
         let is_first = is_dry_run || context.running.is_empty();
-        print_notes(&mut translation, if is_first { &[] } else { &context.record.notes });
-        images.warn(&translation.objects);
-        self.confirm_inputs(&translation, is_dry_run)?;
+        print_notes(&mut translation, if is_first { &[] } else { &context.record.notes }, messages);
+        match images.lookup_warning() {
+            Some(text) if self.updates_images() => _ = messages.warn(text),
+            // An adoption compares the images themselves.
+            text => self.warn_unless_adopted(messages, Vec::from_iter(text)),
+        }
+        messages.warn_of_all(images.volume_warnings(&translation.objects));
+        self.confirm_inputs(&translation, is_dry_run, messages)?;
         new_images::confirm_major_versions(
-            &images,
-            &context,
+            images,
+            context,
             &translation.objects,
             &sequence.rollout,
         )
         .await?;
-        translation.record.images = images.record(&translation.objects, &context);
-        translation.record.folder_id = self.folder_id.clone().unwrap_or(context.record.folder_id);
-        translation.record.options = self.options_to_record(context.record.options);
-        translation.record.adoption = context.record.adoption;
+
+        let earlier = &context.record;
+        translation.record.images = images.record(&translation.objects, context);
+        translation.record.folder_id =
+            self.folder_id.as_ref().unwrap_or(&earlier.folder_id).clone();
+        translation.record.options = self.options_to_record(earlier.options.clone());
+        translation.record.adoption.clone_from(&earlier.adoption);
         Ok(translation)
     }
 
@@ -280,17 +316,22 @@ impl ComposeOptions {
     }
 
     /// Names the values and files that change, and asks about those of other origins.
-    fn confirm_inputs(&self, translation: &Translation, is_dry_run: bool) -> Result<(), Failure> {
+    fn confirm_inputs(
+        &self,
+        translation: &Translation,
+        is_dry_run: bool,
+        messages: &Messages,
+    ) -> Result<(), Failure> {
         if !translation.changed_inputs.is_empty() {
             let subject =
                 if self.is_for_run { "for this run, the folder" } else { "this deployment" };
-            eprintln!("Note: {subject} {}", one_line(&translation.changed_inputs));
+            messages.note(format_args!("{subject} {}", translation.changed_inputs));
         }
-        if self.overwrites || translation.unconfirmed.is_empty() {
+        if self.overwrites {
             return Ok(());
         }
-        translation.unconfirmed.iter().for_each(|what| eprintln!("Warning: {}", one_line(what)));
-        if is_dry_run {
+        let new_count = translation.unconfirmed.iter().filter(|what| messages.warn(what)).count();
+        if new_count == 0 || is_dry_run {
             return Ok(());
         }
         let verb = if self.is_for_run { "Use" } else { "Deploy" };
@@ -323,27 +364,25 @@ fn translate(project: &ComposeProject, context: &Context) -> Result<Translation,
 }
 
 /// Prints all warnings, and the notes that are not among the `known` ones. Records the notes.
-fn print_notes(translation: &mut Translation, known: &[u64]) {
+fn print_notes(translation: &mut Translation, known: &[u64], messages: &Messages) {
     for note in &translation.notes {
         let digest = note.digest();
         if !known.contains(&digest) {
-            eprintln!("Note: {}", one_line(&note.to_string()));
+            messages.note(note);
         }
         translation.record.notes.push(digest);
     }
-    for note in &translation.warnings {
-        eprintln!("Warning: {}", one_line(&note.to_string()));
-    }
+    messages.warn_of_all(&translation.warnings);
 }
 
 /// An engine that is not in the swarm runs no tasks, and the scheduler cannot say why.
-async fn warn_of_engine(connection: &Connection) {
+async fn warn_of_engine(connection: &Connection, messages: &Messages) {
     // The calls of the deployment report a daemon that does not answer.
     if let Ok(status) = connection.status().await
         && status.engine_node_id.is_empty()
         && !status.engine_problem.is_empty()
     {
-        eprintln!("Warning: {}", one_line(&status.engine_problem));
+        messages.warn(&status.engine_problem);
     }
 }
 

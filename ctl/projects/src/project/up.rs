@@ -20,7 +20,7 @@ use skep_ctl_base::{
 use super::{
     ComposeOptions, checkout,
     files::ProjectOptions,
-    handover::{self, Adoption, Consent, Machine},
+    handover::{self, Adoption, Consent, Leftovers, Machine},
     images::PullPolicy,
     in_place, orphans, other_stacks,
     stored_project::StoredProject,
@@ -141,9 +141,11 @@ impl Up {
         let prune = selection.services.is_empty()
             && orphans::are_removed(&session.connection, &project, self.remove_orphans).await?;
         options.in_place = options.stored_project.in_place();
+        let mut leftovers = None;
         if options.checkout.is_some() {
+            leftovers = find_adoption(&session, (&project, &search), consent, &mut options).await?;
             let choice = Choice { consent, in_place: self.in_place };
-            choice.apply(&session, &project, &search, &mut options).await?;
+            choice.apply(&session, &project, &mut options).await?;
         }
         if let Some(machine) = &options.machine
             && self.adopt
@@ -154,6 +156,7 @@ impl Up {
             machine.remove_networks(project.name()).await?;
         }
         let adoption = options.adoption.clone();
+        let leftovers = leftovers.filter(|_| !rollout.is_dry_run());
         let needs_note = rollout.is_detached() && !rollout.is_quiet() && !is_captured();
         let login = if self.with_registry_auth { Login::Required } else { Login::IfNeeded };
         let sequence = Sequence { prune, convert, build: !self.no_build, login, rollout };
@@ -162,6 +165,9 @@ impl Up {
         match adoption {
             Some(adoption) => adoption.end(&mut session, outcome).await?,
             None => outcome?,
+        }
+        if let Some(leftovers) = leftovers {
+            leftovers.remove().await?;
         }
         // In Compose, `up -d` returns when the new containers run.
         if needs_note {
@@ -212,7 +218,7 @@ async fn find_machine(
     }
     if let Some(machine) = machine.as_ref().filter(|_| consent != Consent::Missing) {
         let given = search.clone();
-        handover::options::take_from_containers(search, &machine.containers)?;
+        handover::options::take_from_containers(search, machine).await?;
         handover::options::print_added(&given, search, "Docker Compose");
     }
     Ok(machine)
@@ -223,6 +229,33 @@ async fn find_machine(
 async fn is_deployed(session: &Session, search: &Search) -> bool {
     let Ok(name) = project_name(search) else { return true };
     !services(&session.connection, &name).await.is_ok_and(|all| all.is_empty())
+}
+
+/// Gives `options` the adoption, if Compose has the project on this machine. If the stack has
+/// replaced it already, returns what is left of it.
+async fn find_adoption(
+    session: &Session,
+    (project, search): (&ComposeProject, &Search),
+    consent: Consent,
+    options: &mut ComposeOptions,
+) -> Result<Option<Leftovers>, Failure> {
+    let Some(machine) = &options.machine else { return Ok(None) };
+    let (connection, stack) = (&session.connection, project.name());
+    let is_deployed = !services(connection, stack).await?.is_empty();
+    if is_deployed {
+        // The request of a killed command may have arrived since the record was read.
+        options.stored_project = StoredProject::read(connection, stack, "").await?;
+        options.in_place = options.stored_project.in_place();
+    }
+
+    let stored = &options.stored_project;
+    let found =
+        Adoption::find(connection, machine, (project, search), (stored, is_deployed), consent);
+    options.adoption = found.await?.map(Arc::new);
+    if options.adoption.is_some() || !is_deployed {
+        return Ok(None);
+    }
+    Leftovers::find(machine, project, stored).await.map(Some)
 }
 
 /// The options that concern this machine.
@@ -237,15 +270,9 @@ impl Choice {
         mut self,
         session: &Session,
         project: &ComposeProject,
-        search: &Search,
         options: &mut ComposeOptions,
     ) -> Result<(), Failure> {
         let (connection, consent) = (&session.connection, self.consent);
-        if let Some(machine) = &options.machine {
-            let stored = &options.stored_project;
-            let found = Adoption::find(connection, machine, (project, search), stored, consent);
-            options.adoption = found.await?.map(Arc::new);
-        }
         if options.adoption.is_some() {
             // The way back finds the stack by its folder, whatever its name is.
             options.folder_id = Some(checkout::folder_id_text(project.folder()));

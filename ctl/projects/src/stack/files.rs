@@ -10,6 +10,8 @@ use skep_ctl_base::{
 };
 use skep_proto::skep::{ProjectFiles, VolumeFiles};
 
+use super::messages::Messages;
+
 const HEADING: &str = "Compose file";
 
 /// Options that name files.
@@ -71,40 +73,37 @@ impl Files {
             let notes = project.notes().iter().map(|note| one_line(&note.to_string()));
             return Err(Failure::Several(notes.map(Failure::Invalid).collect()));
         }
-        warn_of_files(project);
+        Messages::default().warn_of_all(warnings_of_files(project));
         Ok(())
     }
 }
 
-/// Prints the notes of the files, and the profiles that they do not have.
-pub fn warn_of_files(project: &Project) {
-    for note in grouped(project.notes().iter().cloned()) {
-        eprintln!("Warning: {}", one_line(&note.to_string()));
-    }
-    for profile in project.unused_profiles() {
-        eprintln!("Warning: no service has the profile {}", one_line(profile));
-    }
+/// Returns the notes of the files, and names the profiles that they do not have.
+pub fn warnings_of_files(project: &Project) -> Vec<String> {
+    let notes = grouped(project.notes().iter().cloned()).into_iter().map(|note| note.to_string());
+    let profiles = project.unused_profiles().iter();
+    notes.chain(profiles.map(|name| format!("no service has the profile {name}"))).collect()
 }
 
 /// Collects the files that the swarm keeps for a project whose objects were built, with the fields
-/// of `--ignore`. Warns about unused and omitted files.
+/// of `--ignore`. Also returns the warnings about unused and omitted files.
 pub fn kept_files(
     project: &Project,
     ignored_fields: Vec<String>,
     volume_files: Vec<VolumeFiles>,
-) -> ProjectFiles {
-    for path in project.unread_files() {
-        eprintln!("Warning: the project does not use the file {}", one_line(&path));
-    }
+) -> (ProjectFiles, Vec<String>) {
+    let unread = project.unread_files().into_iter();
+    let mut warnings =
+        Vec::from_iter(unread.map(|path| format!("the project does not use the file {path}")));
     let files = skep_deployer::files::within_limit(ProjectFiles {
         ignored_fields,
         volume_files,
         ..project.kept_files()
     });
     if let Some(why) = skep_deployer::files::omission(&files) {
-        eprintln!("Warning: the swarm does not keep the Compose files for later edits: {why}");
+        warnings.push(format!("the swarm does not keep the Compose files for later edits: {why}"));
     }
-    files
+    (files, warnings)
 }
 
 /// Refuses the `option` that removes services if a profile may be mistyped.

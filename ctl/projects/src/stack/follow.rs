@@ -39,7 +39,9 @@ use tokio::time::Instant;
 use super::{
     causes::Causes,
     deployments::{self, Follower},
-    fallback, list, ports,
+    fallback, list,
+    messages::Messages,
+    ports,
     show::{self, Values},
     silent_nodes, steps, verdict,
 };
@@ -66,6 +68,8 @@ pub struct RolloutOptions {
     /// The services that the user has left out on purpose.
     #[arg(skip)]
     left_out: BTreeSet<String>,
+    #[arg(skip)]
+    pub(crate) messages: Messages,
 }
 
 impl RolloutOptions {
@@ -78,6 +82,7 @@ impl RolloutOptions {
             show_values: false,
             yes,
             left_out: BTreeSet::new(),
+            messages: Messages::default(),
         }
     }
 
@@ -100,7 +105,7 @@ impl RolloutOptions {
         let mut plan =
             deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         plan.left.retain(|name| !self.left_out.contains(name));
-        show::warn(&request, &plan);
+        self.messages.warn_of_all(show::warnings(&request, &plan));
         print_objects(&mut session.output, &plan)?;
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
         if plan.waits_for != 0 {

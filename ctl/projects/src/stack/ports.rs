@@ -69,8 +69,12 @@ pub async fn check(connection: &Connection, stack: &str, plan: &DeploymentPlan) 
     }
 }
 
-/// Warns of each new port of the routing mesh, if these nodes have public IPv6 addresses.
-pub fn warn_of_ipv6(file: &StackFile, running: &BTreeMap<String, ServiceSpec>, nodes: Vec<String>) {
+/// Returns a warning about the new ports of the routing mesh, if these nodes have public IPv6 addresses.
+pub fn ipv6_warning(
+    file: &StackFile,
+    running: &BTreeMap<String, ServiceSpec>,
+    nodes: Vec<String>,
+) -> Option<String> {
     let of_mesh = |spec: &ServiceSpec| {
         let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         let ports = ports.filter(|port| port.publish_mode() == PublishMode::Ingress);
@@ -80,14 +84,13 @@ pub fn warn_of_ipv6(file: &StackFile, running: &BTreeMap<String, ServiceSpec>, n
     let new = file.services.iter().flat_map(|service| &service.spec).flat_map(of_mesh);
     let new = BTreeSet::from_iter(new.filter(|port| !old.contains(port)));
     if new.is_empty() || nodes.is_empty() {
-        return;
+        return None;
     }
-    let text = format!(
+    Some(format!(
         "the IPv6 address of {} does not serve these published ports: {}. If clients use that address, give the port 'mode: host', or use the label skep.https",
         listed(nodes, ", "),
         listed(new.iter().map(u32::to_string).collect(), ", ")
-    );
-    eprintln!("Warning: {}", one_line(&text));
+    ))
 }
 
 /// Returns the containers' TCP ports that are published, or that the proxy connects to.

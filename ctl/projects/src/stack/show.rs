@@ -33,7 +33,7 @@ use skep_proto::{
 };
 use tonic::Code;
 
-use super::{list::services, private_values::Written, summary};
+use super::{list::services, messages::Messages, private_values::Written, summary};
 use crate::project::choice::key;
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
@@ -171,8 +171,14 @@ fn first_spec(request: &DeploymentRequest) -> Option<&ServiceSpec> {
     file.services.first()?.spec.as_ref()
 }
 
-/// Says what the deployment cannot change, or does not.
+/// Prints the [`warnings`] of a plan.
 pub fn warn(request: &DeploymentRequest, plan: &DeploymentPlan) {
+    Messages::default().warn_of_all(warnings(request, plan));
+}
+
+/// Says what the deployment cannot change, or does not, and what the leader warns of.
+pub fn warnings(request: &DeploymentRequest, plan: &DeploymentPlan) -> Vec<String> {
+    let mut warnings = Vec::new();
     for change in &plan.networks {
         let (Some(old), Some(new)) = (&change.old, &change.new) else { continue };
         let found: Vec<String> = differences(&network_fields(old), &network_fields(new))
@@ -180,21 +186,19 @@ pub fn warn(request: &DeploymentRequest, plan: &DeploymentPlan) {
             .map(Difference::line)
             .collect();
         if !found.is_empty() {
-            eprintln!(
-                "Warning: network {} stays as it is, without: {}",
-                one_line(network_name(change)),
-                found.join("; ")
-            );
+            let (name, found) = (network_name(change), found.join("; "));
+            warnings.push(format!("network {name} stays as it is, without: {found}"));
         }
     }
     if !plan.left.is_empty() {
-        eprintln!(
-            "Warning: not in the file any more, and still running: {}; remove them with {}",
-            one_line(&plan.left.join(", ")),
+        warnings.push(format!(
+            "not in the file any more, and still running: {}; remove them with {}",
+            plan.left.join(", "),
             removal_option(first_spec(request).unwrap_or(&ServiceSpec::default()))
-        );
+        ));
     }
-    plan.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+    warnings.extend(plan.warnings.iter().cloned());
+    warnings
 }
 
 /// Returns the name of the network that a change is about.

@@ -3,10 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use skep_objects::labels::COMPOSE_PROJECT;
+use skep_objects::{
+    compose_containers::{NUMBER_LABEL, SERVICE_LABEL},
+    labels::COMPOSE_PROJECT,
+};
+use skep_proto::pairing::is_docker_socket;
 
-const SERVICE_LABEL: &str = "com.docker.compose.service";
-const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 const DEPENDS_ON_LABEL: &str = "com.docker.compose.depends_on";
 const FOLDER_LABEL: &str = "com.docker.compose.project.working_dir";
@@ -32,7 +34,7 @@ impl Container {
 
     /// Returns the name of its Compose project, if it belongs to a service of one.
     pub fn project(&self) -> Option<&str> {
-        // A deployer can give its tasks the labels of any project.
+        // Tasks have their project's label too, and a deployer can give them any other.
         let is_of_compose = self.label(ONE_OFF_LABEL) == "False" && self.swarm_service().is_none();
         Some(self.label(COMPOSE_PROJECT)).filter(|name| is_of_compose && !name.is_empty())
     }
@@ -129,6 +131,28 @@ impl Container {
 
     pub fn label(&self, name: &str) -> &str {
         text(&self.0["Config"]["Labels"][name])
+    }
+
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        entries(&self.0["Config"]["Labels"]).map(|(name, value)| (name.as_str(), text(value)))
+    }
+
+    /// Returns the names and the values of its variables.
+    pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        items(&self.0["Config"]["Env"]).iter().filter_map(|pair| text(pair).split_once('='))
+    }
+
+    /// Returns its program and the arguments.
+    pub fn command(&self) -> impl Iterator<Item = &str> {
+        ["Entrypoint", "Cmd"].into_iter().flat_map(|part| items(&self.0["Config"][part])).map(text)
+    }
+
+    /// Returns the mount through which it has Docker's socket, also as a part of a folder.
+    pub fn socket_mount(&self) -> Option<&Value> {
+        self.mounts().iter().find(|mount| {
+            let source = Path::new(text(&mount["Source"]));
+            source.ends_with("docker.sock") || is_docker_socket(&source.join("docker.sock"))
+        })
     }
 }
 

@@ -7,13 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_ctl_base::{
-    errors::{Failure, one_line},
-    question,
-};
+use skep_ctl_base::{errors::Failure, question};
 use skep_deployer::content::listed;
 
 use super::setup::{Port, Setup, Source};
+use crate::stack::messages::Messages;
 
 /// Something that a move cannot keep.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,14 +43,14 @@ pub struct Answer {
 
 /// Prints the differences, and fails unless the user accepts them.
 pub fn confirm(differences: &[Difference], answer: Answer) -> Result<(), Failure> {
-    let mut printed = BTreeSet::new();
-    // The replicas of a service have the same differences.
-    for line in differences.iter().map(|difference| one_line(&difference.to_string())) {
-        if printed.insert(line.clone()) {
-            eprintln!("Warning: {line}");
-        }
-    }
-    if differences.is_empty() || answer.is_yes || answer.is_dry_run {
+    // The replicas of a service have the same differences, which are printed once.
+    Messages::default().warn_of_all(differences);
+    if differences.is_empty() { Ok(()) } else { ask(answer) }
+}
+
+/// Fails unless the user accepts the differences that were printed.
+pub fn ask(answer: Answer) -> Result<(), Failure> {
+    if answer.is_yes || answer.is_dry_run {
         return Ok(());
     }
     let otherwise = "nothing was changed, because the differences above were not accepted";
@@ -200,7 +198,7 @@ fn is_made_of_payloads(setup: &Setup, target: &Path) -> bool {
 }
 
 /// Joins a beginning and a list; `None` if the list is empty.
-fn sentence(beginning: &str, items: impl Iterator<Item = String>) -> Option<String> {
+pub fn sentence(beginning: &str, items: impl Iterator<Item = String>) -> Option<String> {
     let items = Vec::from_iter(items);
     (!items.is_empty()).then(|| format!("{beginning}: {}", listed(items, ", ")))
 }

@@ -1,5 +1,8 @@
 //! Records the changes that a move has made, so that a second command can continue or undo it after
 //! an interruption. A journal is a label of an empty volume, which exists only during the move.
+//!
+//! A label cannot change. So a new journal is a further volume with a higher number, and the older
+//! one is removed afterwards. The highest number counts.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +11,9 @@ use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, stored::all_done};
 
 use super::{
-    container::{Container, text},
+    container::{Container, items, text},
     machine::Machine,
+    refusal,
 };
 
 const LABEL: &str = "org.skep.journal";
@@ -40,7 +44,7 @@ impl Journal {
         containers: &[Container],
     ) -> Result<Option<Journal>, Failure> {
         let journal = read::<Journal>(machine, stack).await?;
-        Ok(journal.filter(|it| containers.iter().all(|one| it.containers.contains_key(one.id()))))
+        Ok(journal.filter(|it| containers.iter().all(|one| it.has(one))))
     }
 
     /// Describes the project as it is, or as it was before an `interrupted` adoption.
@@ -52,6 +56,7 @@ impl Journal {
         let mut journal = Journal { id: rand::random(), containers: BTreeMap::new(), networks };
         if let Some(interrupted) = interrupted {
             journal.containers = interrupted.containers;
+            journal.containers.retain(|id, _| containers.iter().any(|it| it.id() == id));
             for network in interrupted.networks {
                 if journal.networks.iter().all(|present| present["Name"] != network["Name"]) {
                     journal.networks.push(network);
@@ -65,6 +70,15 @@ impl Journal {
             earlier.was_running |= container.is_running();
         }
         journal
+    }
+
+    /// Whether each container that it describes is among these.
+    pub fn has_only(&self, containers: &[Container]) -> bool {
+        self.containers.keys().all(|id| containers.iter().any(|it| it.id() == id))
+    }
+
+    pub fn has(&self, container: &Container) -> bool {
+        self.containers.contains_key(container.id())
     }
 
     pub fn was_running(&self, container: &Container) -> bool {
@@ -145,35 +159,85 @@ pub struct ReturnJournal {
     pub networks: Vec<super::way_back::SharedNetwork>,
 }
 
+/// A volume that has a journal.
+struct Stored {
+    number: u64,
+    name: String,
+    text: String,
+}
+
 /// Reads the journal of a stack; `None` if there is none, or only one of the other direction.
 pub async fn read<T: DeserializeOwned>(
     machine: &Machine,
     stack: &str,
 ) -> Result<Option<T>, Failure> {
-    let volume = machine.volume(&volume_name(stack)).await?.unwrap_or_default();
-    Ok(serde_json::from_str(text(&volume["Labels"][LABEL])).ok())
+    let all = list(machine, stack).await?;
+    let Some(Stored { text, .. }) = all.last() else { return Ok(None) };
+    let error = match serde_json::from_str(text) {
+        Ok(journal) => return Ok(Some(journal)),
+        Err(error) => error,
+    };
+    if serde_json::from_str::<Journal>(text).is_ok()
+        || serde_json::from_str::<ReturnJournal>(text).is_ok()
+    {
+        return Ok(None);
+    }
+
+    let names = Vec::from_iter(all.iter().map(|stored| stored.name.as_str())).join(" ");
+    Err(refusal(format!(
+        "a move of {stack} between Compose and Skep was interrupted, and its journal cannot be read: {error}. Repeat the move with the version of skep that began it. Or run 'docker volume rm {names}', which deletes only the journal, and repeat this command; Skep then does not know which containers ran, and with which restart policies"
+    )))
 }
 
-/// Replaces the journal of a stack.
+/// Replaces the journal of a stack. At each moment, the old or the new one can be read.
 pub async fn write(
     machine: &Machine,
     stack: &str,
     journal: &impl Serialize,
 ) -> Result<(), Failure> {
-    remove(machine, stack).await?;
+    let older = list(machine, stack).await?;
+    let name = match older.last() {
+        Some(last) => format!("{}.{}", first_name(stack), last.number.saturating_add(1)),
+        None => first_name(stack),
+    };
     let labels = json!({ LABEL: json!(journal).to_string() });
-    machine
-        .engine
-        .post("volumes/create", &json!({ "Name": volume_name(stack), "Labels": labels }))
-        .await
+    machine.engine.post("volumes/create", &json!({ "Name": name, "Labels": labels })).await?;
+    remove_volumes(machine, &older).await
 }
 
 /// Removes the journal of a stack, if there is one.
 pub async fn remove(machine: &Machine, stack: &str) -> Result<(), Failure> {
-    machine.engine.delete(&format!("volumes/{}?force=1", volume_name(stack))).await
+    remove_volumes(machine, &list(machine, stack).await?).await
 }
 
-fn volume_name(stack: &str) -> String {
+/// Removes the oldest first, so that an interruption does not make an older journal count again.
+async fn remove_volumes(machine: &Machine, all: &[Stored]) -> Result<(), Failure> {
+    for Stored { name, .. } in all {
+        machine.engine.delete(&format!("volumes/{name}?force=1")).await?;
+    }
+    Ok(())
+}
+
+/// Lists the journals of a stack, the oldest first.
+async fn list(machine: &Machine, stack: &str) -> Result<Vec<Stored>, Failure> {
+    let first = first_name(stack);
+    let filters = json!({ "name": [first] });
+    let found = machine.engine.read(&format!("volumes?filters={filters}")).await?;
+    let stored = |volume: &Value| {
+        let name = text(&volume["Name"]);
+        let number = match name.strip_prefix(&first)? {
+            "" => 0,
+            rest => rest.strip_prefix('.')?.parse().ok()?,
+        };
+        Some(Stored { number, name: name.into(), text: text(&volume["Labels"][LABEL]).into() })
+    };
+    let mut all = Vec::from_iter(items(&found["Volumes"]).iter().filter_map(stored));
+    all.sort_by_key(|stored| stored.number);
+    Ok(all)
+}
+
+/// Returns the name of the first volume. Later ones add a dot, which no project's name has.
+fn first_name(stack: &str) -> String {
     format!("skep-journal-{stack}")
 }
 

@@ -4,8 +4,8 @@
 //!
 //! 1. Compare what runs with what would replace it, before anything stops. `options` reads how the
 //!    project was started, `setup` and `compose_config` describe containers and services in one
-//!    form, and `differences` lists what would change. `images`, `own_files` and `neighbours` add
-//!    what the settings of a container do not show.
+//!    form, and `differences` lists what would change. `images`, `own_files`, `neighbours`, `labels`
+//!    and `updaters` add what the settings of a container do not show.
 //! 2. Data has one version, and moves whole. `copies` returns it, also after a failed adoption.
 
 mod adoption;
@@ -16,17 +16,19 @@ mod differences;
 mod folders;
 mod images;
 mod journal;
+mod labels;
 mod machine;
 pub mod neighbours;
 pub mod options;
 mod own_files;
 mod setup;
+mod updaters;
 mod way_back;
 
 use skep_ctl_base::errors::{Failure, one_line};
 
 pub use self::{
-    adoption::{Adoption, Consent, Planned},
+    adoption::{Adoption, Consent, Leftovers, Planned},
     machine::Machine,
     way_back::WayBack,
 };

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -34,6 +35,12 @@ const JOB_PATHS: [&str; 9] = [
     "/var/spool/cron",
     "/var/spool/cron/crontabs",
 ];
+/// A larger file that a job names is no script.
+const SCRIPT_BYTES_MAX: u64 = 256 << 10;
+/// The address of Skep's socket, at which Docker's clients find tasks by the names of Compose.
+pub(super) const SKEP_SOCKET: &str = "unix:///run/skep/docker.sock";
+/// The commands of `docker` that find a task by such a name.
+const COMMANDS_WITH_NAMES: [&str; 3] = ["exec", "logs", "cp"];
 /// Every engine has these networks, and a service can use or replace them.
 const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
@@ -183,7 +190,7 @@ fn replacement(network: &str, is_internal: bool, members: &[&Container]) -> Vec<
 }
 
 /// Lists the cron jobs and units of this machine that name one of the containers, or that run
-/// Compose in the project's folder.
+/// Compose in the project's folder. The scripts that they name count as their text.
 pub(super) fn jobs(stack: &str, folder: &Path, containers: &[Container]) -> Vec<Difference> {
     let files = JOB_PATHS.iter().flat_map(|path| match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
@@ -191,28 +198,52 @@ pub(super) fn jobs(stack: &str, folder: &Path, containers: &[Container]) -> Vec<
     });
     let names = Vec::from_iter(containers.iter().map(Container::name));
     let difference = |file: PathBuf| {
-        let what = use_in(&fs::read_to_string(&file).ok()?, &folder.to_string_lossy(), &names)?;
-        let remedy = format!("disable it, or let it run 'skep exec {stack}_SERVICE COMMAND'");
+        let job = fs::read_to_string(&file).ok()?;
+        let mut texts =
+            scripts(&job).chain([String::new()]).map(|script| format!("{job}\n{script}"));
+        let what = texts.find_map(|text| use_in(&text, &folder.to_string_lossy(), &names))?;
+        let remedy = format!(
+            "if it only runs 'docker exec', 'logs' or 'cp', give it DOCKER_HOST={SKEP_SOCKET}. Otherwise disable it, or let it run 'skep exec {stack}_SERVICE COMMAND'"
+        );
         Some(Difference::new(&file.to_string_lossy(), what, remedy))
     };
     files.filter(|file| file.is_file()).filter_map(difference).collect()
 }
 
+/// Reads each script that a job names by its absolute path.
+fn scripts(job: &str) -> impl Iterator<Item = String> {
+    let paths = job.lines().filter(|line| !is_comment(line)).flat_map(words).map(Path::new);
+    let is_script = |path: &&Path| {
+        let Ok(file) = path.metadata() else { return false };
+        let can_run = file.mode() & 0o111 != 0 || path.extension().is_some_and(|it| it == "sh");
+        path.is_absolute() && file.is_file() && file.len() <= SCRIPT_BYTES_MAX && can_run
+    };
+    paths.filter(is_script).filter_map(|path| fs::read_to_string(path).ok())
+}
+
+fn is_comment(line: &str) -> bool {
+    line.trim_start().starts_with('#')
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|c: char| c.is_whitespace() || "\"'=;:&|()".contains(c))
+}
+
 /// Says how the text of a job depends on the containers with these names, or on their folder.
 fn use_in(job: &str, folder: &str, names: &[&str]) -> Option<String> {
-    let lines = Vec::from_iter(job.lines().filter(|line| !line.trim_start().starts_with('#')));
-    let words = |line: &'_ str| -> Vec<String> {
-        let separators = |c: char| c.is_whitespace() || "\"'=;:&|()".contains(c);
-        line.split(separators).map(str::to_owned).collect()
-    };
+    let lines = Vec::from_iter(job.lines().filter(|line| !is_comment(line)));
+    let has_socket = lines.iter().any(|line| line.contains(SKEP_SOCKET));
+    let finds_task =
+        |line: &str| has_socket && words(line).any(|word| COMMANDS_WITH_NAMES.contains(&word));
 
     let mut with_docker = lines.iter().filter(|line| line.contains("docker"));
-    let named = with_docker.clone().flat_map(|line| words(line)).find(|it| names.contains(&&**it));
+    let breaking = with_docker.clone().filter(|line| !finds_task(line));
+    let named = breaking.flat_map(|line| words(line)).find(|word| names.contains(word));
     if let Some(name) = named {
         return Some(format!("it uses the container {name}, which would no longer exist"));
     }
     let has_folder =
-        lines.iter().flat_map(|line| words(line)).any(|it| Path::new(&it).starts_with(folder));
+        lines.iter().flat_map(|line| words(line)).any(|it| Path::new(it).starts_with(folder));
     (has_folder && with_docker.any(|line| line.contains("compose"))).then(|| {
         "it runs Docker Compose for this project, which would fail or start it twice".into()
     })
@@ -230,6 +261,8 @@ mod tests {
             ("0 3 * * * root docker exec shop-db-copy pg_dump", false),
             ("WorkingDirectory=/srv/shop\nExecStart=/usr/bin/docker compose up -d", true),
             ("@daily cd /srv/shop2 && docker compose pull", false),
+            ("DOCKER_HOST=unix:///run/skep/docker.sock\n@daily docker exec shop-db dump", false),
+            ("DOCKER_HOST=unix:///run/skep/docker.sock\n@daily docker restart shop-db", true),
             ("@daily tar -cf /backup.tar /srv/shop", false),
         ] {
             assert_eq!(use_in(job, "/srv/shop", &["shop-db"]).is_some(), is_listed, "{job}");

@@ -14,6 +14,8 @@ use skep_proto::skep::project_record::Options;
 
 use super::{
     container::{self, Container, text},
+    journal::{self, Journal},
+    machine::Machine,
     refusal,
     setup::real_path,
 };
@@ -36,8 +38,8 @@ pub fn is_named(search: &Search) -> bool {
 }
 
 /// Completes the options from the containers that Compose has started in the project's folder.
-pub fn take_from_containers(search: &mut Search, all: &[Container]) -> Result<(), Failure> {
-    let folder = real_path(&folder(search));
+pub async fn take_from_containers(search: &mut Search, machine: &Machine) -> Result<(), Failure> {
+    let (folder, all) = (real_path(&folder(search)), &machine.containers);
     let Some(name) = project_in(&folder, search, all)? else { return Ok(()) };
     let mut containers = container::of_project(all, &name);
     containers.retain(|container| real_path(container.project_folder()) == folder);
@@ -54,8 +56,13 @@ pub fn take_from_containers(search: &mut Search, all: &[Container]) -> Result<()
         search.name = Some(name.clone());
     }
 
-    let is_stopped = !containers.iter().any(Container::is_running);
-    let started = containers.iter().filter(|container| is_stopped || container.is_running());
+    // An interrupted adoption has stopped some of the containers, or all of them.
+    let interrupted = journal::read::<Journal>(machine, &name).await?;
+    let has_run = |container: &&Container| {
+        container.is_running() || interrupted.as_ref().is_some_and(|it| it.was_running(container))
+    };
+    let is_stopped = !containers.iter().any(|container| has_run(&container));
+    let started = containers.iter().filter(|container| is_stopped || has_run(container));
     activate_profiles(search, &started.map(|it| service_name(&name, it.key())).collect());
     if let Some(home) = home_of(search, &containers) {
         set_home(search, home);

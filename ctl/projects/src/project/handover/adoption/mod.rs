@@ -1,14 +1,16 @@
 //! `skep up --adopt`: takes over a project that runs under `docker compose` on this machine.
 //!
-//! 1. `review` compares the containers with the services that would replace them.
+//! 1. `review` compares the containers with the services that would replace them. Each warning of
+//!    the deployment counts as a difference too.
 //! 2. Stop the containers. The `journal` keeps what is needed to start them again.
 //! 3. Deploy. The translation gets the host names and the anonymous volumes of the containers.
 //! 4. After a success, remove the containers. After a failure, remove the stack, give the
 //!    containers the data that it has written, and start them again.
 //!
 //! After an interruption, the same command continues with step 1, or with step 3 if the deployment
-//! was submitted.
+//! was submitted. If the stack may have run since, only `leftovers` remains to be done.
 
+mod leftovers;
 mod review;
 
 use std::{
@@ -32,18 +34,19 @@ use skep_deployer::content::listed;
 use skep_objects::host_names::HostNames;
 use skep_proto::skep::{ProjectRecord, project_record};
 
-pub use self::review::Planned;
+pub use self::{leftovers::Leftovers, review::Planned};
 use super::{
     container::{self, Container},
     copies::Copies,
     images,
     journal::{self, Journal},
     machine::Machine,
+    neighbours::SKEP_SOCKET,
     own_files, refusal,
 };
 use crate::{
     project::{images::Images, in_place, stored_project::StoredProject, volumes},
-    stack::{list::services, remove::Removal},
+    stack::remove::Removal,
 };
 
 /// Whether the user has agreed to an adoption.
@@ -74,11 +77,12 @@ pub struct Adoption {
 impl Adoption {
     /// Returns `None` if there is nothing to adopt. Without consent, containers of Compose are
     /// refused, also stopped ones: the services would start without their anonymous volumes.
+    /// `is_deployed` says whether the stack had services before `stored_project` was read.
     pub async fn find(
         connection: &Connection,
         machine: &Machine,
         (project, search): (&ComposeProject, &Search),
-        stored_project: &StoredProject,
+        (stored_project, is_deployed): (&StoredProject, bool),
         consent: Consent,
     ) -> Result<Option<Adoption>, Failure> {
         let stack = project.name();
@@ -94,9 +98,12 @@ impl Adoption {
         let recorded = stored_project.record().and_then(|record| record.adoption.as_ref());
         let submitted =
             recorded.filter(|it| interrupted.as_ref().is_some_and(|journal| journal.id == it.id));
-        let is_untouched = networks.is_empty() && !containers.iter().any(Container::is_running);
+        // A container is missing if the deployment has succeeded, and their removal has begun.
+        let is_untouched = networks.is_empty()
+            && !containers.iter().any(Container::is_running)
+            && interrupted.as_ref().is_some_and(|journal| journal.has_only(&containers));
         let is_resumed = is_untouched && submitted.is_some_and(|adoption| adoption.is_under_way);
-        if !is_resumed && !services(connection, stack).await?.is_empty() {
+        if !is_resumed && is_deployed {
             return Ok(None);
         }
         // No task has written to the copies of an adoption that has submitted nothing.
@@ -160,8 +167,12 @@ impl Adoption {
     }
 
     fn names(&self) -> String {
-        let names = self.containers.iter().map(|container| container.name().to_owned());
-        one_line(&listed(names.collect(), ", "))
+        names(&self.containers)
+    }
+
+    /// Whether the containers may have stopped.
+    pub fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::Relaxed)
     }
 
     /// Tells the translation what the services keep of the containers.
@@ -234,9 +245,6 @@ impl Adoption {
 
     /// Stops the containers.
     pub async fn stop(&self, session: &mut Session) -> Result<(), Failure> {
-        if self.is_resumed {
-            return Ok(());
-        }
         // Compose may have changed the data since an interrupted adoption has copied it.
         volumes::remove_copies(session, &self.stack, &[]).await?;
         self.has_begun.store(true, Ordering::Relaxed);
@@ -250,10 +258,10 @@ impl Adoption {
         session: &mut Session,
         outcome: Result<(), Failure>,
     ) -> Result<(), Failure> {
-        if !self.has_begun.load(Ordering::Relaxed) {
+        if !self.has_begun() {
             return outcome;
         }
-        let Err(failure) = outcome else { return self.remove_containers().await };
+        let Err(failure) = outcome else { return self.complete().await };
         let advice = "'skep down --to-compose' returns the project to Compose";
         if was_interrupted() {
             eprintln!("Warning: the containers of Compose stay stopped; {advice}");
@@ -276,17 +284,24 @@ impl Adoption {
         })
     }
 
-    /// Removes the containers. Their anonymous volumes stay, with the earlier data.
-    async fn remove_containers(&self) -> Result<(), Failure> {
+    /// Removes the containers, and says what has changed for the user.
+    async fn complete(&self) -> Result<(), Failure> {
         for container in &self.containers {
             let payloads = self.payloads.get().and_then(|all| all.get(container.key()));
-            own_files::save(&self.machine, container, payloads.map_or(&[], Vec::as_slice)).await?;
-            self.machine.engine.delete(&format!("containers/{}", container.id())).await?;
+            remove(&self.machine, container, payloads.map_or(&[], Vec::as_slice)).await?;
         }
         journal::remove(&self.machine, &self.stack).await?;
 
+        let mut inactive = container::of_project(&self.machine.containers, &self.stack);
+        inactive.retain(|other| self.containers.iter().all(|it| it.id() != other.id()));
+        if !inactive.is_empty() {
+            eprintln!(
+                "Note: these stopped containers of Compose stay, because their services are not active: {}",
+                names(&inactive)
+            );
+        }
         eprintln!(
-            "Note: services still reach each other as {}, but 'docker exec' does not know these names; use 'skep exec'",
+            "Note: services still reach each other as {}. 'docker exec', 'logs' and 'cp' know these names only through Skep's socket, so give each script that uses them DOCKER_HOST={SKEP_SOCKET}",
             self.names()
         );
         let stack = one_line(&self.stack);
@@ -326,6 +341,22 @@ impl Adoption {
         volumes::remove_copies(session, &self.stack, &[]).await?;
         self.journal.start(&self.machine, &self.stack, &self.containers).await
     }
+}
+
+fn names(containers: &[Container]) -> String {
+    let names = containers.iter().map(|container| container.name().to_owned());
+    one_line(&listed(names.collect(), ", "))
+}
+
+/// Removes a stopped container. Its anonymous volumes stay, with the earlier data. `payloads` are
+/// the targets of its configs and secrets.
+async fn remove(
+    machine: &Machine,
+    container: &Container,
+    payloads: &[PathBuf],
+) -> Result<(), Failure> {
+    own_files::save(machine, container, payloads).await?;
+    machine.engine.delete(&format!("containers/{}", container.id())).await
 }
 
 /// Refuses if the swarm has data of the project, which may be newer than that of Compose.

@@ -6,17 +6,24 @@ use std::{
 };
 
 use skep_compose::{ComposeProject, Context, Translation, shell_word};
-use skep_ctl_base::errors::{Failure, one_line};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
 use skep_folder_copy::measure;
 use skep_objects::{
     autoscale::replicas,
     constraint::Constraints,
     swarm_images::has_registry,
     volumes::{mounts, spec_name},
+    warnings::replicas_on_one_volume,
 };
-use skep_proto::swarmkit::{
-    Mount, ServiceSpec, mount::bind_options::Propagation, node_spec::Availability,
-    port_config::PublishMode,
+use skep_proto::{
+    skep::{DeploymentPlan, DeploymentRequest},
+    swarmkit::{
+        Mount, ServiceSpec, mount::bind_options::Propagation, node_spec::Availability,
+        port_config::PublishMode,
+    },
 };
 use skep_records::image_updates::image_of;
 
@@ -26,14 +33,18 @@ use crate::{
         compose_config::ComposeCommand,
         container::{Container, text},
         copies::{Needs, check_root},
-        differences::{Answer, Comparison, Difference, confirm},
-        images, neighbours,
+        differences::{Answer, Comparison, Difference, ask},
+        images, labels, neighbours,
         own_files::OwnFiles,
         refusal,
         setup::{Setup, Source, ports_of, real_path},
+        updaters,
     },
-    stack::RolloutOptions,
+    stack::{RolloutOptions, show},
 };
+
+/// The end of the leader's warning about a volume to which another stack writes too.
+const SHARED_VOLUME_ADVICE: &str = "stop one of them or mount it read-only";
 
 /// The deployment that an adoption would make.
 #[derive(Clone, Copy)]
@@ -46,9 +57,10 @@ pub struct Planned<'p> {
 }
 
 impl Adoption {
-    /// Refuses what would fail after the containers have stopped, and asks about each difference.
+    /// Refuses what would fail after the containers have stopped, and prints each difference.
     pub async fn review(
         &self,
+        connection: &Connection,
         planned: &Planned<'_>,
         rollout: &RolloutOptions,
     ) -> Result<(), Failure> {
@@ -58,7 +70,7 @@ impl Adoption {
             payloads.insert(key, Vec::from_iter(setup.payloads.into_keys()));
         }
         let payloads = self.payloads.get_or_init(|| payloads);
-        if self.is_resumed {
+        if self.has_begun() {
             return Ok(());
         }
 
@@ -84,6 +96,8 @@ impl Adoption {
             planned.project.folder(),
             &self.containers,
         ));
+        differences.extend(labels::of_older_manager(connection, &self.machine).await);
+        differences.extend(updaters::differences(&self.machine.containers, &self.containers));
 
         if planned.context.ipvs.nodes > 1 {
             let host = one_line(self.machine.hostname());
@@ -97,7 +111,33 @@ impl Adoption {
                 self.names()
             );
         }
-        confirm(&differences, Answer { is_yes: rollout.is_yes(), is_dry_run: rollout.is_dry_run() })
+        rollout.messages.warn_of_all(differences);
+        Ok(())
+    }
+
+    /// Prints the warnings of the leader's plan. Fails unless the user accepts all warnings that
+    /// the command has printed.
+    pub fn confirm(
+        request: &DeploymentRequest,
+        plan: &DeploymentPlan,
+        rollout: &RolloutOptions,
+    ) -> Result<(), Failure> {
+        // Replicas and projects that share a volume do so under Compose too.
+        let specs = plan.services.iter().filter_map(|change| change.new.as_ref());
+        let mut unchanged = Vec::from_iter(specs.filter_map(replicas_on_one_volume));
+        unchanged.push(SHARED_VOLUME_ADVICE.to_owned());
+        for warning in show::warnings(request, plan) {
+            if unchanged.iter().any(|text| warning.ends_with(text)) {
+                rollout.messages.note(warning);
+            } else {
+                rollout.messages.warn(warning);
+            }
+        }
+
+        if !rollout.messages.has_warned() {
+            return Ok(());
+        }
+        ask(Answer { is_yes: rollout.is_yes(), is_dry_run: rollout.is_dry_run() })
     }
 
     /// Lists the other containers that share a path which the services would get a copy of.
@@ -277,6 +317,8 @@ impl Adoption {
             let now = Setup { ports: ports.clone(), ..now };
             let (next, remedy) = (next.clone().with_image(&image), self.remedy(planned, container));
             found.extend(Comparison { key, now: &now, next: &next, remedy: &remedy }.differences());
+            found.extend(labels::changed(container, &image, spec, &remedy));
+            found.extend(labels::read_by_traefik(&self.machine.containers, container, spec));
 
             // A built image is that of the container, which the adoption has sent.
             let next_image = image_of(spec.task.as_deref());

@@ -61,18 +61,12 @@ impl Trial<'_> {
     /// Returns the running containers of Compose or of Skep, by the keys of their services.
     fn containers(&self) -> BTreeMap<String, Value> {
         let name = &self.project.name;
-        let list = |label| format!("docker ps --quiet --filter label={label}={name}");
-        let (of_compose, of_stack) =
-            (list("com.docker.compose.project"), list("com.docker.stack.namespace"));
+        let list = format!("docker ps --quiet --filter label=com.docker.compose.project={name}");
         let all: Vec<Value> =
-            serde_json::from_str(&self.sh(&format!("docker inspect $({of_compose}; {of_stack})")))
-                .unwrap();
+            serde_json::from_str(&self.sh(&format!("docker inspect $({list})"))).unwrap();
 
         let key = |container: &Value| {
-            let labels = &container["Config"]["Labels"];
-            let service = labels["com.docker.swarm.service.name"].as_str();
-            let service = service.and_then(|service| service.rsplit('_').next());
-            service.or(labels["com.docker.compose.service"].as_str()).unwrap().to_owned()
+            container["Config"]["Labels"]["com.docker.compose.service"].as_str().unwrap().to_owned()
         };
         let count = all.len();
         let containers = BTreeMap::from_iter(all.into_iter().map(|it| (key(&it), it)));

@@ -1,6 +1,9 @@
 //! `skep up --adopt` and `skep down --to-compose`, with a real engine and Docker Compose.
 
 mod differential;
+mod interruptions;
+mod names;
+mod programs;
 mod random;
 mod remedies;
 mod way_back;

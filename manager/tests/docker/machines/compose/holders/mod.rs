@@ -23,7 +23,7 @@ impl Home {
         Machine::start(1).await?.into_iter().next().map(Home::on)
     }
 
-    fn on(machine: Machine) -> Home {
+    pub fn on(machine: Machine) -> Home {
         form_swarm(std::slice::from_ref(&machine));
         machine.sh(&format!("mkdir -p home /run/cdi; echo '{CDI_SPEC}' > /run/cdi/gpu.json"));
         Home(machine)

@@ -211,10 +211,17 @@ async fn find_machine(
         return Ok(None);
     }
 
-    let machine = Machine::find(&session.connection).await?;
-    if adopts && machine.is_none() && !is_deployed(session, search).await {
+    let machine = if adopts {
+        Machine::find(&session.connection).await?
+    } else {
+        Machine::find_quickly(&session.connection).await?
+    };
+    if adopts && machine.is_none() {
         let why = "--adopt needs the Docker of a node; run it as root on the machine that has the containers, in the project's folder";
-        return Err(Failure::Invalid(why.into()));
+        if !is_deployed(session, search).await {
+            return Err(Failure::Invalid(why.into()));
+        }
+        eprintln!("Note: this only deploys, and removes no container of Compose: {why}");
     }
     if let Some(machine) = machine.as_ref().filter(|_| consent != Consent::Missing) {
         let given = search.clone();

@@ -14,7 +14,9 @@ use tokio::time::{sleep, timeout};
 use super::container::{Container, items, text};
 
 /// A deployment does not wait longer for a Docker that may have nothing to do with it.
-const FIND_TIMEOUT: Duration = Duration::from_secs(5);
+const QUICK_FIND_TIMEOUT: Duration = Duration::from_secs(5);
+/// A move needs this Docker, which can be slow on a busy machine.
+const FIND_TIMEOUT: Duration = Duration::from_secs(60);
 /// An engine removes a network of the swarm some time after its last task.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(30);
 const NETWORK_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,11 +34,23 @@ pub struct Machine {
 impl Machine {
     /// Returns `None` also on a laptop that runs the same project for development.
     pub async fn find(connection: &Connection) -> Result<Option<Machine>, Failure> {
+        Machine::find_within(connection, FIND_TIMEOUT).await
+    }
+
+    /// Finds the machine for a command that works without it, and so gives up sooner.
+    pub async fn find_quickly(connection: &Connection) -> Result<Option<Machine>, Failure> {
+        Machine::find_within(connection, QUICK_FIND_TIMEOUT).await
+    }
+
+    async fn find_within(
+        connection: &Connection,
+        limit: Duration,
+    ) -> Result<Option<Machine>, Failure> {
         let ask = async {
             let engine = LocalEngine::get().await?;
             Some((engine, engine.read("info").await.ok()?))
         };
-        let Ok(Some((engine, info))) = timeout(FIND_TIMEOUT, ask).await else { return Ok(None) };
+        let Ok(Some((engine, info))) = timeout(limit, ask).await else { return Ok(None) };
         let id = text(&info["Swarm"]["NodeID"]);
         if id.is_empty() {
             return Ok(None);

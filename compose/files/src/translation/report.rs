@@ -177,7 +177,7 @@ impl<'r> Report<'r> {
     }
 }
 
-/// Returns the recorded `container_name` of each running service. The deployment may leave some out.
+/// Returns the recorded `container_name` of each running service, which may be left out now.
 fn running_container_names(context: &Context) -> BTreeMap<String, String> {
     let mut names = context.record.container_names.clone();
     names.retain(|service, _| context.running.contains_key(service));

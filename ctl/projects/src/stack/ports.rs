@@ -69,7 +69,7 @@ pub async fn check(connection: &Connection, stack: &str, plan: &DeploymentPlan) 
     }
 }
 
-/// Returns a warning about the new ports of the routing mesh, if these nodes have public IPv6 addresses.
+/// Returns a warning about new ports of the routing mesh, if `nodes` have public IPv6 addresses.
 pub fn ipv6_warning(
     file: &StackFile,
     running: &BTreeMap<String, ServiceSpec>,

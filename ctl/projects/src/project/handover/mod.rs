@@ -4,8 +4,8 @@
 //!
 //! 1. Compare what runs with what would replace it, before anything stops. `options` reads how the
 //!    project was started, `setup` and `compose_config` describe containers and services in one
-//!    form, and `differences` lists what would change. `images`, `own_files`, `neighbours`, `labels`
-//!    and `updaters` add what the settings of a container do not show.
+//!    form, and `differences` lists what would change. `images`, `own_files`, `neighbours`,
+//!    `labels` and `updaters` add what the settings of a container do not show.
 //! 2. Data has one version, and moves whole. `copies` returns it, also after a failed adoption.
 
 mod adoption;

@@ -1,7 +1,7 @@
 //! Rule 5: what the engines' events say about the containers of each slot.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -11,6 +11,8 @@ use crate::workload::Service;
 pub const EVENT_FORMAT: &str = "{{.TimeNano}} {{.Action}} {{.Actor.Attributes.name}}";
 /// How long a container may run that was started again.
 const STRAY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a busy engine needs to start a container. It shows nothing of a start before the end.
+const START_TIME: Duration = Duration::from_secs(2);
 
 /// The start or the exit of a task's container. The time of a past one is the epoch.
 pub struct Event {
@@ -24,6 +26,8 @@ pub struct Verdict {
     pub violations: Vec<String>,
     /// The starts of stop-first tasks.
     starts: usize,
+    /// Those of them that were under way when `docker start` brought an old container back.
+    simultaneous_starts: usize,
     /// How long each stray has run.
     strays: Vec<Duration>,
 }
@@ -39,9 +43,10 @@ impl Event {
 impl Verdict {
     pub fn summary(&self) -> String {
         let longest = self.strays.iter().max().copied().unwrap_or_default();
-        let (starts, strays) = (self.starts, self.strays.len());
+        let (starts, simultaneous) = (self.starts, self.simultaneous_starts);
+        let strays = self.strays.len();
         format!(
-            "{starts} starts of stop-first tasks; {strays} strays, the longest for {longest:.2?}"
+            "{starts} starts of stop-first tasks, {simultaneous} of them at the same time as a 'docker start' in their slot; {strays} strays, the longest for {longest:.2?}"
         )
     }
 
@@ -61,24 +66,36 @@ pub fn judge(mut events: Vec<Event>, stop_first: &[Service], end: SystemTime) ->
     let mut verdict = Verdict::default();
     // For each running container, since when it is a stray.
     let mut running = BTreeMap::<&str, Option<SystemTime>>::new();
-    let mut have_run = BTreeSet::new();
+    let mut exits = BTreeMap::<&str, SystemTime>::new();
 
     for Event { at, is_start, name } in &events {
         if !is_start {
+            exits.insert(name, *at);
             let since = running.remove(name.as_str()).flatten();
             verdict.end_stray(name, since, *at);
-        } else if !running.contains_key(name.as_str()) {
-            let is_first = have_run.insert(name);
-            let service = name.split('.').next().and_then(Service::named);
-            if is_first && *at > UNIX_EPOCH && service.is_some_and(|it| stop_first.contains(&it)) {
-                verdict.starts += 1;
-                let others = running.keys().filter(|other| slot(other) == slot(name));
-                verdict
-                    .violations
-                    .extend(others.map(|other| format!("{name} started beside {other}")));
-            }
-            running.insert(name, (!is_first).then_some(*at));
+            continue;
         }
+        if running.contains_key(name.as_str()) {
+            continue;
+        }
+
+        let is_first = !exits.contains_key(name.as_str());
+        let service = name.split('.').next().and_then(Service::named);
+        if is_first && *at > UNIX_EPOCH && service.is_some_and(|it| stop_first.contains(&it)) {
+            verdict.starts += 1;
+            for (other, since) in running.iter().filter(|(other, _)| slot(other) == slot(name)) {
+                // The start of a `docker restart` follows its exit at once, and is no excuse.
+                let is_simultaneous = since.is_some_and(|since| {
+                    *at < since + START_TIME && exits[other] + START_TIME < since
+                });
+                if is_simultaneous {
+                    verdict.simultaneous_starts += 1;
+                } else {
+                    verdict.violations.push(format!("{name} started beside {other}"));
+                }
+            }
+        }
+        running.insert(name, (!is_first).then_some(*at));
     }
     running.into_iter().for_each(|(name, since)| verdict.end_stray(name, since, end));
     verdict
@@ -93,6 +110,9 @@ mod tests {
         for (history, violations) in [
             ("0 start a, 5 die a, 6 start a, 7 die a, 9 start b", 0),
             ("0 start a, 5 die a, 6 start a, 9 start b, 12 die a", 1),
+            ("0 start a, 5 die a, 6 start a, 7 start b, 8 die a", 1),
+            ("0 start a, 1 die a, 6 start a, 7 start b, 8 die a", 0),
+            ("0 start a, 1 die a, 6 start a, 9 start b, 10 die a", 1),
             ("0 start a, 0 die a, 0 start b, 6 start a, 7 die a", 0),
             ("0 start a, 5 die a, 6 start a, 17 die a", 1),
             ("0 start a, 5 die a, 6 start a", 1),

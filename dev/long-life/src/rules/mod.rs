@@ -7,7 +7,8 @@
 //! 4. No task starts with a release or a secret that is older than the last completed update,
 //!    unless the operator has rolled back: [`versions`].
 //! 5. No stop-first task starts while another container of its slot runs, and a container that was
-//!    started again is gone within 10 s: [`containers`].
+//!    started again is gone within 10 s: [`containers`]. A `docker start` that meets the start of a
+//!    task is only counted, because neither can be seen before it is complete.
 
 pub mod claims;
 pub mod containers;

@@ -47,6 +47,21 @@ pub fn changed(
     Some(Difference::new(container.key(), what, remedy))
 }
 
+/// Describes a label that asks a backup program to stop the container while it copies the data, such
+/// as `docker-volume-backup.stop-during-backup`.
+pub fn stopped_for_backups(container: &Container) -> Option<Difference> {
+    let asks_for_stop = |(name, value): &(&str, &str)| {
+        let has_word = |word: &str| name.split(['.', '-', '_']).any(|it| it == word);
+        has_word("stop") && has_word("backup") && !value.eq_ignore_ascii_case("false")
+    };
+    let (name, _) = container.labels().find(asks_for_stop)?;
+    let what = format!(
+        "its label {name} lets a program stop it for backups, but a stopped task is replaced within seconds, so they could be damaged"
+    );
+    let remedy = "use Skep's backups, which pause or stop a service; remove the label, and run 'docker compose up -d'";
+    Some(Difference::new(container.key(), what, remedy))
+}
+
 /// Describes a manager under which tasks would lack the labels of Compose, if a container on this
 /// machine can read labels.
 pub async fn of_older_manager(
@@ -233,6 +248,20 @@ mod tests {
                 let traefik = json!({ "Mounts": [{ "Source": source, "Destination": target }] });
                 assert_eq!(differs(traefik, json!({})), expected, "{target}");
             }
+        }
+    }
+
+    #[test]
+    fn a_label_that_stops_the_container_for_a_backup_is_a_difference() {
+        for (name, value, expected) in [
+            ("docker-volume-backup.stop-during-backup", "true", true),
+            ("docker-volume-backup.stop-during-backup", "shop", true),
+            ("nautical-backup.stop-before-backup", "False", false),
+            ("docker-volume-backup.archive-pre", "pg_dumpall", false),
+            ("skep.volume-backup", "stop", false),
+        ] {
+            let container = Container(json!({ "Config": { "Labels": { name: value } } }));
+            assert_eq!(stopped_for_backups(&container).is_some(), expected, "{name}={value}");
         }
     }
 

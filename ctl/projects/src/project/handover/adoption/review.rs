@@ -318,6 +318,7 @@ impl Adoption {
             let (next, remedy) = (next.clone().with_image(&image), self.remedy(planned, container));
             found.extend(Comparison { key, now: &now, next: &next, remedy: &remedy }.differences());
             found.extend(labels::changed(container, &image, spec, &remedy));
+            found.extend(labels::stopped_for_backups(container));
             found.extend(labels::read_by_traefik(&self.machine.containers, container, spec));
 
             // A built image is that of the container, which the adoption has sent.

@@ -28,7 +28,7 @@ const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32
     | WatchActionKind::WatchActionUpdate as i32
     | WatchActionKind::WatchActionRemove as i32;
 /// Changes that follow one another within this time are looked at together.
-const TOGETHER: Duration = Duration::from_millis(100);
+pub(super) const TOGETHER: Duration = Duration::from_millis(100);
 /// A stream stays open and silent when its manager hangs or leaves the swarm. So the service is
 /// also read at this interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -176,14 +176,7 @@ impl ServiceWatcher {
 
     /// Opens the watch first and reads then, so that nothing falls between the two.
     async fn open(&mut self) -> Result<Streaming<WatchMessage>, Status> {
-        let id = &self.service_id;
-        let request =
-            WatchRequest { entries: entries(id), resume_from: None, include_old_object: false };
-        // The stream has no deadline.
-        let mut stream = self.connection.watch().watch(request).await?.into_inner();
-        // The first message is empty and says that the watch stands.
-        let established = stream.message().await?;
-        established.ok_or_else(|| Status::unavailable("the stream ended"))?;
+        let stream = watch(&self.connection, entries(&self.service_id)).await?;
 
         let service = self.read_service().await?;
         let filters = Filters { service_ids: vec![self.service_id.clone()], ..Filters::default() };
@@ -197,14 +190,27 @@ impl ServiceWatcher {
     }
 }
 
+/// Opens a watch, and returns when it gets all further changes. The stream has no deadline.
+pub(super) async fn watch(
+    connection: &Connection,
+    entries: Vec<WatchEntry>,
+) -> Result<Streaming<WatchMessage>, Status> {
+    let request = WatchRequest { entries, resume_from: None, include_old_object: false };
+    let mut stream = connection.watch().watch(request).await?.into_inner();
+    // The first message is empty and says that the watch stands.
+    let established = stream.message().await?;
+    established.ok_or_else(|| Status::unavailable("the stream ended"))?;
+    Ok(stream)
+}
+
+pub(super) fn entry(kind: &str, by: Option<By>) -> WatchEntry {
+    let filters = by.into_iter().map(|by| SelectBy { by: Some(by) }).collect();
+    WatchEntry { kind: kind.into(), action: EVERY_ACTION, filters }
+}
+
 /// Returns the watch entries for following a service: changes of the service, its tasks, and all
 /// nodes.
 fn entries(id: &str) -> Vec<WatchEntry> {
-    let entry = |kind: &str, by: Option<By>| WatchEntry {
-        kind: kind.into(),
-        action: EVERY_ACTION,
-        filters: by.into_iter().map(|by| SelectBy { by: Some(by) }).collect(),
-    };
     vec![
         entry("node", None),
         entry("service", Some(By::Id(id.into()))),

@@ -15,7 +15,7 @@ pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
-    kills::kill_warning,
+    kills::{KillWatch, kill_warning},
     last_lines::{LastLines, print_last_lines},
     ports::{check_ports, health},
 };

@@ -21,7 +21,7 @@ use skep_ctl_base::{
     stored::all_done,
     wait::{Messages, Progress, Stop, Wait, is_transient},
 };
-use skep_ctl_operations::{dry_run::DryRun, payloads, task};
+use skep_ctl_operations::{dry_run::DryRun, payloads, task, wait::KillWatch};
 use skep_deployer::{
     history::is_copy,
     payload::{Kind, StoredPayload},
@@ -135,7 +135,7 @@ impl Removal {
             deployed_services(connection, stack),
         )?;
         payloads.extend(configs);
-        let stopping = stopping_services(tasks, &services);
+        let stopping = stopping_services(&tasks, &services);
         let has_objects = !services.is_empty() || !payloads.is_empty() || !networks.is_empty();
         if !has_objects && cancelled.is_empty() && stopping.is_empty() {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
@@ -170,12 +170,16 @@ impl Removal {
         if self.names_left_data {
             left_data::warn(connection, stack, &services).await;
         }
+        let kills = if self.is_detached { None } else { KillWatch::open(connection, &tasks).await };
         let mut wait = Wait::new(self.wait, false);
         self.wait_for_tasks(connection, stack, &mut wait, stopping).await?;
         for wave in order::waves(&deployed, services).into_iter().rev() {
             remove_services(connection, output, &wave).await?;
             let ids = wave.into_iter().map(|service| service.id).collect();
             self.wait_for_tasks(connection, stack, &mut wait, ids).await?;
+        }
+        if let Some(kills) = kills {
+            kills.warnings().await.iter().for_each(|warning| eprintln!("Warning: {warning}"));
         }
 
         // The history goes last.
@@ -251,9 +255,9 @@ async fn deployed_services(
 }
 
 /// Returns the IDs of the services that are removed already, and whose tasks still run.
-fn stopping_services(tasks: Vec<Task>, existing: &[Service]) -> Vec<String> {
-    let running = tasks.into_iter().filter(is_on_worker);
-    let mut ids = BTreeSet::from_iter(running.map(|task| task.service_id));
+fn stopping_services(tasks: &[Task], existing: &[Service]) -> Vec<String> {
+    let running = tasks.iter().filter(|task| is_on_worker(task));
+    let mut ids = BTreeSet::from_iter(running.map(|task| task.service_id.clone()));
     for service in existing {
         ids.remove(&service.id);
     }

@@ -76,6 +76,14 @@ async fn a_task_that_ignores_its_signal_is_killed_after_its_grace_period() {
     home.save("\n  db: {<<: *all, stop_signal: TERM, stop_grace_period: 1s, environment: [A=1]}");
     assert!(warns("up"));
     assert!(warns("stop"));
+    home.sh("skep start --quiet");
+    assert!(home.sh("skep down 2>&1").contains(killed));
+
+    // An earlier kill is no news.
+    home.sh("skep up --quiet");
+    home.save("\n  db: *all");
+    assert!(warns("up"));
+    assert!(!home.sh("skep down 2>&1").contains("killed"));
 }
 
 /// Turns unhealthy at its signal, if it has a health check, and needs 6 of its 9 s to stop.

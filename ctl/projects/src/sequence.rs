@@ -24,7 +24,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::listed;
-use skep_objects::volumes::spec_name;
+use skep_objects::{autoscale::replicas, volumes::spec_name};
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, DeploymentRequest, deployment_request::Source},
     swarmkit::ServiceSpec,
@@ -37,7 +37,8 @@ use crate::{
         seed::seed, volumes,
     },
     stack::{
-        RolloutOptions, StackOptions, backups, deployments, files::kept_files, images, ports, steps,
+        RolloutOptions, StackOptions, backups, deployments, files::kept_files, images, ports,
+        steps, verdict,
     },
 };
 
@@ -206,6 +207,12 @@ impl Sequence {
 
         let merges = Merges::check(connection, merges).await?;
         let deployed = Vec::from_iter(file.services.iter().flat_map(|it| &it.spec).map(spec_name));
+        if running.values().any(|spec| replicas(spec) == Some(0)) {
+            let started = file.services.iter().flat_map(|service| &service.spec);
+            let started =
+                Vec::from_iter(started.filter(|it| replicas(it) != Some(0)).map(spec_name));
+            verdict::refuse_second_writers(connection, project.name(), &started).await?;
+        }
         let others = merges.seen_by(running, &deployed).join(", ");
         if !others.is_empty() && !self.prune {
             messages.warn(format_args!(

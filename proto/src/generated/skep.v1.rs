@@ -5071,19 +5071,62 @@ pub struct RunningTasks {
     #[prost(string, repeated, tag = "2")]
     pub restarted_task_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A container that is no task, and writes to the data of one.
+/// A container that is no task, and writes to the data of a service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForeignWriter {
     #[prost(string, tag = "1")]
     pub container_name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
-    pub task_id: ::prost::alloc::string::String,
+    pub service_name: ::prost::alloc::string::String,
     /// The name of the volume, or the host path.
     #[prost(string, tag = "3")]
     pub data: ::prost::alloc::string::String,
-    /// Whether Compose has started it for the task's service.
-    #[prost(bool, tag = "4")]
-    pub is_copy: bool,
+    #[prost(enumeration = "foreign_writer::Kind", tag = "4")]
+    pub kind: i32,
+}
+/// Nested message and enum types in `ForeignWriter`.
+pub mod foreign_writer {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Other = 0,
+        /// Compose has started it for a service of this name. The node does not know whether the swarm has one, with this data.
+        Copy = 1,
+        /// A Compose file gives the host path to another program too.
+        Neighbour = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Other => "KIND_OTHER",
+                Self::Copy => "KIND_COPY",
+                Self::Neighbour => "KIND_NEIGHBOUR",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_OTHER" => Some(Self::Other),
+                "KIND_COPY" => Some(Self::Copy),
+                "KIND_NEIGHBOUR" => Some(Self::Neighbour),
+                _ => None,
+            }
+        }
+    }
 }
 /// The ports of a node that are open on one address only.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8777,6 +8820,9 @@ pub struct ServiceHealth {
     /// A sentence for each container that is no task, and writes to the service's data.
     #[prost(string, repeated, tag = "13")]
     pub foreign_writers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether Compose has started one of those for this service. Their sentences come first.
+    #[prost(bool, tag = "14")]
+    pub has_compose_copy: bool,
 }
 /// Nested message and enum types in `ServiceHealth`.
 pub mod service_health {

@@ -31,7 +31,7 @@ use skep_proto::{
 use tonic::Code;
 
 use super::choice::{Chosen, ServiceChoice, key};
-use crate::stack::{list, order};
+use crate::stack::{list, order, verdict};
 
 /// Stop the services of a project, and keep their settings and data
 #[derive(Debug, clap::Args)]
@@ -127,6 +127,10 @@ impl Options {
             services.extend(waiting_guests(&session.connection, &services, all).await?);
         }
         refuse_obstacles(&stack, &services, verb)?;
+        if verb != Verb::Stop {
+            let names = Vec::from_iter(services.iter().map(|service| service.name()));
+            verdict::refuse_second_writers(&session.connection, &stack, &names).await?;
+        }
 
         let mut waves = order::waves(&deployed, services);
         if verb == Verb::Stop {

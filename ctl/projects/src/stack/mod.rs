@@ -34,7 +34,7 @@ mod silent_nodes;
 mod status;
 pub(crate) mod steps;
 mod summary;
-mod verdict;
+pub(crate) mod verdict;
 
 use clap::Subcommand;
 

@@ -3,7 +3,11 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::Stored as _,
+};
 use skep_ctl_operations::{task, wait::kill_warning};
 use skep_objects::{
     labels::STACK,
@@ -58,6 +62,27 @@ pub async fn problems(connection: &Connection, stack: &str) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Refuses to start one of the named services while only Compose runs it. A leader that cannot
+/// report health knows no such container.
+pub async fn refuse_second_writers(
+    connection: &Connection,
+    stack: &str,
+    names: &[&str],
+) -> Result<(), Failure> {
+    let mut all = health(connection, stack).await.unwrap_or_default().services;
+    all.retain(|it| {
+        it.has_compose_copy && it.running_tasks == 0 && names.contains(&&*it.service_name)
+    });
+    let copies = Vec::from_iter(all.iter().filter_map(|it| it.foreign_writers.first().cloned()));
+    if copies.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Invalid(one_line(&format!(
+        "{}. A task would be a second writer, so nothing was changed; run 'docker compose down' there, without --volumes, and repeat the command",
+        copies.join("; ")
+    ))))
 }
 
 /// Returns a warning for each service of which the deployment had to kill a task.

@@ -9,7 +9,7 @@ mod writes;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use skep_host::spawn_blocking;
-use skep_proto::skep::{ForeignWriter, NodeReport};
+use skep_proto::skep::NodeReport;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -17,7 +17,7 @@ use tokio::{
 use tracing::debug;
 
 use self::{
-    suspects::{Suspect, suspects},
+    suspects::{Suspect, copies, suspects},
     writes::Writes,
 };
 use crate::{stops::Stops, strays::Found};
@@ -49,12 +49,12 @@ pub async fn run(
     loop {
         let latest = Arc::clone(&found.borrow_and_update());
         let containers = &latest.containers;
-        let suspects = suspects(containers);
+        let (suspects, copies) = (suspects(containers), copies(containers));
 
         // A watch outlasts the moments in which the service has no container.
         let runs = |id: &str| containers.iter().any(|it| it.id == id && it.is_running());
         watches.retain(|(container_id, _), _| runs(container_id));
-        for suspect in suspects.iter().filter(|suspect| !suspect.writer.is_copy) {
+        for suspect in &suspects {
             if watches.len() < WATCHES_MAX || watches.contains_key(&suspect.key()) {
                 watches.entry(suspect.key()).or_default().follow(stops, suspect).await;
             }
@@ -64,7 +64,8 @@ pub async fn run(
             for watch in watches.values_mut() {
                 watch.poll().await;
             }
-            let writers = Vec::from_iter(suspects.iter().filter_map(|it| as_writer(it, &watches)));
+            let writing = suspects.iter().filter(|suspect| has_written(suspect, &watches));
+            let writers = Vec::from_iter(writing.map(|it| &it.writer).chain(&copies).cloned());
             report.send_if_modified(|report| {
                 std::mem::replace(&mut report.foreign_writers, writers) != report.foreign_writers
             });
@@ -77,13 +78,9 @@ pub async fn run(
     }
 }
 
-fn as_writer(
-    suspect: &Suspect,
-    watches: &BTreeMap<(String, String), Watch>,
-) -> Option<ForeignWriter> {
+fn has_written(suspect: &Suspect, watches: &BTreeMap<(String, String), Watch>) -> bool {
     let written_at = watches.get(&suspect.key()).and_then(|watch| watch.written_at);
-    let writes = written_at.is_some_and(|at| suspect.has_same_image || at.elapsed() < WRITE_MEMORY);
-    (suspect.writer.is_copy || writes).then(|| suspect.writer.clone())
+    written_at.is_some_and(|at| suspect.has_same_image || at.elapsed() < WRITE_MEMORY)
 }
 
 impl Watch {

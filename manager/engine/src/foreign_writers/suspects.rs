@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use skep_docker_json::image::ImageReference;
 use skep_objects::host_paths::is_of_system;
-use skep_proto::skep::ForeignWriter;
+use skep_proto::skep::{ForeignWriter, foreign_writer::Kind};
 
 use crate::volumes::{anonymous::Mount, docker::Container};
 
@@ -26,38 +27,61 @@ impl Suspect {
     }
 }
 
-/// Returns a suspect for each such container, service and piece of data.
+/// Returns a suspect for each such container, service and piece of data, apart from [`copies`].
 pub fn suspects(containers: &[Container]) -> Vec<Suspect> {
-    let others = Vec::from_iter(containers.iter().filter(|it| !it.is_task() && it.is_running()));
+    let others = Vec::from_iter(others(containers));
     let mut suspects = Vec::new();
-    for task in containers {
-        let Some(task_id) = task.task_id() else { continue };
+    for task in containers.iter().filter(|container| container.is_task()) {
+        let Some(service) = task.label(SERVICE_NAME_LABEL) else { continue };
         for data in writable(task).filter(|mount| is_data(mount)) {
             for other in &others {
                 let Some(path) = writable(other).find_map(|mount| path_of(data, mount)) else {
                     continue;
                 };
-                let name = if data.name.is_empty() {
-                    data.source.to_string_lossy()
-                } else {
-                    (&data.name).into()
-                };
-                let writer = ForeignWriter {
-                    container_name: other.name().to_owned(),
-                    task_id: task_id.to_owned(),
-                    data: name.into_owned(),
-                    is_copy: is_copy(other, task),
-                };
-                let (container_id, has_same_image) =
-                    (other.id.clone(), other.image_id == task.image_id);
-                let suspect = Suspect { writer, container_id, path, has_same_image };
-                suspects.push((task.label(SERVICE_NAME_LABEL), suspect));
+                let own_service = compose_service(other);
+                if own_service.as_deref() == Some(service) {
+                    continue;
+                }
+                let has_same_image = has_same_image(other, task);
+                let is_neighbour = own_service.is_some() && data.name.is_empty() && !has_same_image;
+                let kind = if is_neighbour { Kind::Neighbour } else { Kind::Other };
+                let writer = writer(other, service, data, kind);
+                let container_id = other.id.clone();
+                suspects.push(Suspect { writer, container_id, path, has_same_image });
             }
         }
     }
-    suspects.sort_by_cached_key(|(service, it)| (it.key(), *service));
-    suspects.dedup_by_key(|(service, suspect)| (suspect.key(), *service));
-    suspects.into_iter().map(|(_, suspect)| suspect).collect()
+    let key = |suspect: &Suspect| (suspect.key(), suspect.writer.service_name.clone());
+    suspects.sort_by_cached_key(key);
+    suspects.dedup_by_key(|suspect| key(suspect));
+    suspects
+}
+
+/// Returns the data of each service that Compose runs. A service of the swarm with the same name
+/// may be stopped, and so have no container to compare with.
+pub fn copies(containers: &[Container]) -> Vec<ForeignWriter> {
+    let mut copies = Vec::new();
+    for other in others(containers) {
+        let Some(service) = compose_service(other) else { continue };
+        let data = writable(other).filter(|mount| is_data(mount));
+        copies.extend(data.map(|data| writer(other, &service, data, Kind::Copy)));
+    }
+    copies
+}
+
+fn others(containers: &[Container]) -> impl Iterator<Item = &Container> {
+    containers.iter().filter(|container| !container.is_task() && container.is_running())
+}
+
+fn writer(container: &Container, service: &str, data: &Mount, kind: Kind) -> ForeignWriter {
+    let name =
+        if data.name.is_empty() { data.source.to_string_lossy() } else { (&data.name).into() };
+    ForeignWriter {
+        container_name: container.name().to_owned(),
+        service_name: service.to_owned(),
+        data: name.into_owned(),
+        kind: kind.into(),
+    }
 }
 
 fn writable(container: &Container) -> impl Iterator<Item = &Mount> {
@@ -83,14 +107,20 @@ fn path_of(data: &Mount, mount: &Mount) -> Option<PathBuf> {
     Some(destination.components().chain(below.components()).collect())
 }
 
-/// Whether `docker compose up` has started the container for the service of the task.
-fn is_copy(other: &Container, task: &Container) -> bool {
-    let label = |name: &str| other.label(&format!("com.docker.compose.{name}"));
-    let service =
-        label("project").zip(label("service")).map(|(project, key)| format!("{project}_{key}"));
-    service.is_some()
-        && service.as_deref() == task.label(SERVICE_NAME_LABEL)
-        && label("oneoff") == Some("False")
+/// If `docker compose up` has started the container, returns the name of its service in a swarm.
+fn compose_service(container: &Container) -> Option<String> {
+    let label = |name: &str| container.label(&format!("com.docker.compose.{name}"));
+    let (project, key) = label("project").zip(label("service"))?;
+    (label("oneoff")? == "False").then(|| format!("{project}_{}", key.replace('.', "-")))
+}
+
+/// Whether the containers run the same image, in any version.
+fn has_same_image(one: &Container, other: &Container) -> bool {
+    let name = |container: &Container| {
+        let reference = ImageReference::parse(&container.image)?;
+        (reference.path != "sha256").then(|| reference.repository())
+    };
+    one.image_id == other.image_id || name(one).is_some_and(|it| Some(it) == name(other))
 }
 
 #[cfg(test)]
@@ -137,20 +167,41 @@ mod tests {
         }
     }
 
+    fn of_compose(service: &str, is_one_off: &str, mount: &str) -> Container {
+        let labels = json!({
+            "com.docker.compose.project": "shop",
+            "com.docker.compose.service": service,
+            "com.docker.compose.oneoff": is_one_off,
+        });
+        container("c", labels, mount)
+    }
+
     #[test]
-    fn only_the_same_service_of_compose_is_a_copy_and_it_is_named_once() {
-        for (service, is_one_off, is_copy) in
-            [("db", "False", true), ("db", "True", false), ("backup", "False", false)]
-        {
-            let labels = json!({
-                "com.docker.compose.project": "shop",
-                "com.docker.compose.service": service,
-                "com.docker.compose.oneoff": is_one_off,
-            });
-            let mount = "data:/data";
-            let found =
-                suspects(&[task("a", mount), task("b", mount), container("c", labels, mount)]);
-            assert_eq!(Vec::from_iter(found.iter().map(|it| it.writer.is_copy)), [is_copy]);
+    fn a_copy_needs_no_task_and_is_no_suspect() {
+        let all = [of_compose("db", "False", "data:/data"), task("t", "data:/data")];
+        assert!(suspects(&all).is_empty());
+        assert_eq!(copies(&all[..1])[0].service_name, "shop_db");
+        assert_eq!(
+            copies(&[of_compose("db.v2", "False", "/srv:/srv")])[0].service_name,
+            "shop_db-v2"
+        );
+        assert_eq!(copies(&[of_compose("db", "True", "data:/data")]), []);
+        assert_eq!(copies(&[of_compose("db", "False", "data:/data:ro")]), []);
+    }
+
+    #[test]
+    fn only_another_program_of_compose_on_a_host_path_is_a_neighbour_and_it_is_named_once() {
+        for (is_one_off, image, mount, kind) in [
+            ("False", "ftp", "/srv/db:/data", Kind::Neighbour),
+            ("False", "postgres:17", "/srv/db:/data", Kind::Other),
+            ("False", "ftp", "data:/data", Kind::Other),
+            ("True", "ftp", "/srv/db:/data", Kind::Other),
+        ] {
+            let mut all = [task("a", mount), task("b", mount), of_compose("b", is_one_off, mount)];
+            for (container, image) in all.iter_mut().zip(["postgres:18", "postgres:18", image]) {
+                (container.image, container.image_id) = (image.into(), image.into());
+            }
+            assert_eq!(Vec::from_iter(suspects(&all).iter().map(|it| it.writer.kind())), [kind]);
         }
     }
 }

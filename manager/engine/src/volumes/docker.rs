@@ -10,7 +10,10 @@ use axum::extract::Request;
 use futures::StreamExt as _;
 use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use serde_json::{Value, json};
 use skep_docker_json::image::ImageReference;
 use skep_engine_api::server::{
@@ -75,9 +78,19 @@ pub struct Container {
     names: Option<Vec<String>>,
     #[serde(rename = "ImageID", default)]
     pub image_id: String,
+    /// The name of the image, or its ID if the name has passed to another one.
+    #[serde(default)]
+    pub image: String,
     state: String,
     pub mounts: Option<Vec<super::anonymous::Mount>>,
     labels: Option<Labels>,
+    network_settings: Option<NetworkSettings>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NetworkSettings {
+    networks: Option<BTreeMap<String, IgnoredAny>>,
 }
 
 impl Container {
@@ -108,6 +121,11 @@ impl Container {
     /// Whether a holder has created it.
     pub fn is_real(&self) -> bool {
         self.label(HELD_BY_LABEL).is_some()
+    }
+
+    pub fn has_network(&self, name: &str) -> bool {
+        let networks = self.network_settings.as_ref().and_then(|it| it.networks.as_ref());
+        networks.is_some_and(|networks| networks.contains_key(name))
     }
 
     pub fn task_id(&self) -> Option<&str> {

@@ -36,8 +36,8 @@ const ID_BYTES_MAX: usize = 64;
 /// Limits on the ports on one address of a node, and on the texts of each.
 const LOCAL_PORTS_MAX: usize = 10_000;
 const LOCAL_PORT_BYTES_MAX: usize = 512;
-/// The maximum number of foreign writers in a report. No node reports this many.
-const FOREIGN_WRITERS_MAX: usize = 200;
+/// The maximum number of foreign writers in a report. Each mount of Compose's containers can be one.
+const FOREIGN_WRITERS_MAX: usize = 500;
 /// The longest text that is kept of a report.
 const TEXT_CHARS_MAX: usize = 300;
 
@@ -75,11 +75,10 @@ impl Reports {
             local.ports.retain(|port| texts(port) <= LOCAL_PORT_BYTES_MAX);
             local.ports.truncate(LOCAL_PORTS_MAX);
         }
-        report.foreign_writers.retain(|writer| writer.task_id.len() <= ID_BYTES_MAX);
         report.foreign_writers.truncate(FOREIGN_WRITERS_MAX);
         report.foreign_writers.shrink_to_fit();
         for writer in &mut report.foreign_writers {
-            for text in [&mut writer.container_name, &mut writer.data] {
+            for text in [&mut writer.container_name, &mut writer.service_name, &mut writer.data] {
                 *text = text.chars().take(TEXT_CHARS_MAX).collect();
             }
         }

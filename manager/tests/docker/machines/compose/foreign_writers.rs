@@ -52,3 +52,41 @@ async fn another_container_is_a_problem_only_when_it_writes_to_the_data() {
     assert_eq!(home.sh(FINDINGS), "1");
     follow_advice(&home, "writer");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_service_is_not_started_beside_its_copy() {
+    let Some(home) = Home::start().await else { return };
+    home.save(&format!("{DATABASE}\nnetworks: {{default: {{name: shared, external: true}}}}"));
+    home.sh("skep network create --attachable shared; mkdir data; docker compose up --detach");
+    home.sh("skep up --quiet --adopt --in-place --yes; skep stop --quiet");
+
+    home.sh("docker compose up --detach");
+
+    home.until("skep doctor || true", "container store on ");
+    for verb in ["start", "restart", "up"] {
+        home.0.refuses(&home.line(&format!("skep {verb}")), 1, "run 'docker compose down' there");
+    }
+    assert_eq!(home.sh("docker ps --format '{{.Names}}'"), "store");
+    home.sh("docker compose down");
+    home.until(&format!("echo $({FINDINGS}) findings"), "0 findings");
+    home.sh("skep start --quiet");
+    assert_eq!(home.sh("skep ps --format '{{.Verdict}}'"), "running");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_a_compose_file_shares_with_another_program_is_only_a_warning() {
+    let Some(home) = Home::start().await else { return };
+    home.save(DATABASE);
+    home.sh("mkdir data ../media; docker compose up --detach");
+    home.sh("skep up --quiet --adopt --in-place --yes");
+
+    let command = "[sh, -c, \"while sleep .1; do date > /data/new; done\"]";
+    home.sh(&format!(
+        "cd ../media; docker commit $(docker create {IMAGE} true) ftp
+         echo 'services: {{ftp: {{image: ftp, network_mode: none, stop_signal: KILL, command: {command}, volumes: [../home/data:/data]}}}}' > compose.yaml
+         docker compose up --detach"
+    ));
+
+    home.until("skep doctor | tr -s ' '", "warning foreign-writer: container media-ftp-1 on ");
+    assert!(!home.sh("skep up --quiet 2>&1").contains("has a problem"));
+}

@@ -29,19 +29,20 @@ pub fn grace_period(task: &Task) -> Duration {
     given.unwrap_or(ENGINE_DEFAULT)
 }
 
-/// Returns the error of a task that was told to stop, if the status shows that it was killed
-/// instead, and its spec does not ask for that.
+/// Whether the status shows that the container was killed, and the task does not ask for that.
+pub fn was_killed(task: &Task, status: &TaskStatus) -> bool {
+    let Some(RuntimeStatus::Container(container)) = &status.runtime_status else { return false };
+    let signal = task.container().map(|it| it.stop_signal.to_uppercase()).unwrap_or_default();
+    let is_asked_for = matches!(&*signal, "KILL" | "SIGKILL" | "9") || grace_period(task).is_zero();
+    container.exit_code == EXIT_KILLED && !is_asked_for
+}
+
+/// Returns the error of a task that was told to stop, if it was killed instead.
 pub fn kill_error(task: &Task, status: &TaskStatus) -> Option<String> {
-    let RuntimeStatus::Container(container) = status.runtime_status.as_ref()?;
-    let signal = task.container()?.stop_signal.to_uppercase();
-    let grace_period = grace_period(task);
-    let is_asked_for = matches!(&*signal, "KILL" | "SIGKILL" | "9") || grace_period.is_zero();
     let is_stopped = !is_wanted(task) && status.state() == TaskState::Shutdown;
-    (is_stopped && container.exit_code == EXIT_KILLED && !is_asked_for).then(|| {
-        format!(
-            "killed: it did not stop within its grace period of {}",
-            duration_text(grace_period)
-        )
+    (is_stopped && was_killed(task, status)).then(|| {
+        let grace_period = duration_text(grace_period(task));
+        format!("killed: it did not stop within its grace period of {grace_period}")
     })
 }
 

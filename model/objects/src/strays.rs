@@ -5,10 +5,16 @@
 
 use skep_proto::swarmkit::{Task, TaskState, TaskStatus};
 
-use crate::task::{is_wanted, state};
+use crate::{
+    stop_time::was_killed,
+    task::{is_wanted, state},
+};
 
 /// The status message of a task whose stray container was stopped.
 const STARTED_BY_HAND: &str = "replaced, because its container was started by hand";
+/// The engine keeps no grace period with the container of a task.
+const KILLED_BY_HAND: &str =
+    "killed: Docker's own commands wait only 10s for a task; use 'skep restart'";
 
 /// Whether an engine reports this state only when it is done with the container. The other final
 /// states are also written by managers, and the engine then stops the container.
@@ -27,12 +33,13 @@ pub fn is_stray(task: &Task, was_restarted: bool) -> bool {
 /// Returns the status of a task whose stray container was stopped. Whoever started that wants the
 /// service to run, so the task counts as ended by the swarm: it is replaced under any restart
 /// policy, and is no failure.
-pub fn as_replaced(status: &TaskStatus) -> TaskStatus {
+pub fn as_replaced(task: &Task) -> TaskStatus {
+    let status = task.status.clone().unwrap_or_default();
     TaskStatus {
         state: TaskState::Shutdown.into(),
         message: STARTED_BY_HAND.into(),
-        err: String::new(),
-        ..status.clone()
+        err: if was_killed(task, &status) { KILLED_BY_HAND.into() } else { String::new() },
+        ..status
     }
 }
 

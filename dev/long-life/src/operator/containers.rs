@@ -31,13 +31,13 @@ impl Operator<'_, '_> {
         }));
         let mut events = Vec::new();
         let mut recorders = Vec::new();
-        for (machine, log) in self.machines.iter().zip(&logs) {
+        for (number, (machine, log)) in self.machines.iter().zip(&logs).enumerate() {
             let mut docker = machine.host.command("docker");
             let since = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs().to_string();
             docker.args(["events", "--since", &since, "--format", EVENT_FORMAT]);
             docker.args(["--filter=type=container", "--filter=event=start", "--filter=event=die"]);
             recorders.push(HostProcess::spawn(docker.stdin(Stdio::null()), log)?);
-            events.extend(existing(machine)?);
+            events.extend(existing(number, machine)?);
         }
         let stop_first = self.stop_first_services()?;
 
@@ -51,8 +51,9 @@ impl Operator<'_, '_> {
 
         let ended_at = SystemTime::now();
         drop(recorders);
-        for log in &logs {
-            events.extend(fs::read_to_string(log)?.lines().filter_map(Event::parse));
+        for (number, log) in logs.iter().enumerate() {
+            let text = fs::read_to_string(log)?;
+            events.extend(text.lines().filter_map(|line| Event::parse(number, line)));
         }
         let (verdict, journal) = (judge(events, &stop_first, ended_at), &self.observer.journal);
         journal.note(verdict.summary());
@@ -121,7 +122,7 @@ impl Operator<'_, '_> {
 }
 
 /// Returns the events that stand for the past of the machine's containers.
-fn existing(machine: &Machine<'_>) -> anyhow::Result<Vec<Event>> {
+fn existing(number: usize, machine: &Machine<'_>) -> anyhow::Result<Vec<Event>> {
     let listed = machine.host.docker(&["ps", "--all", "--format", "{{.State}} {{.Names}}"])?;
     let events =
         listed.lines().filter_map(|line| line.split_once(' ')).flat_map(|(state, name)| {
@@ -130,7 +131,9 @@ fn existing(machine: &Machine<'_>) -> anyhow::Result<Vec<Event>> {
                 "exited" => &["start", "die"],
                 _ => &["start"],
             };
-            actions.iter().filter_map(move |action| Event::parse(&format!("0 {action} {name}")))
+            actions
+                .iter()
+                .filter_map(move |action| Event::parse(number, &format!("0 {action} {name}")))
         });
     Ok(events.collect())
 }

@@ -1,7 +1,7 @@
 //! Rule 5: what the engines' events say about the containers of each slot.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -19,6 +19,7 @@ pub struct Event {
     at: SystemTime,
     is_start: bool,
     name: String,
+    machine: usize,
 }
 
 #[derive(Default)]
@@ -26,17 +27,17 @@ pub struct Verdict {
     pub violations: Vec<String>,
     /// The starts of stop-first tasks.
     starts: usize,
-    /// Those of them that were under way when `docker start` brought an old container back.
+    /// Those of them that were under way when an old container was started on another machine.
     simultaneous_starts: usize,
     /// How long each stray has run.
     strays: Vec<Duration>,
 }
 
 impl Event {
-    pub fn parse(line: &str) -> Option<Event> {
+    pub fn parse(machine: usize, line: &str) -> Option<Event> {
         let [nanos, action, name] = Vec::from_iter(line.split(' ')).try_into().ok()?;
         let at = UNIX_EPOCH + Duration::from_nanos(nanos.parse().ok()?);
-        Some(Event { at, is_start: action == "start", name: name.to_owned() })
+        Some(Event { at, is_start: action == "start", name: name.to_owned(), machine })
     }
 }
 
@@ -46,12 +47,12 @@ impl Verdict {
         let (starts, simultaneous) = (self.starts, self.simultaneous_starts);
         let strays = self.strays.len();
         format!(
-            "{starts} starts of stop-first tasks, {simultaneous} of them at the same time as a 'docker start' in their slot; {strays} strays, the longest for {longest:.2?}"
+            "{starts} starts of stop-first tasks, {simultaneous} of them at the same time as a stray on another machine; {strays} strays, the longest for {longest:.2?}"
         )
     }
 
-    fn end_stray(&mut self, name: &str, since: Option<SystemTime>, until: SystemTime) {
-        let Some(time) = since.and_then(|since| until.duration_since(since).ok()) else { return };
+    fn end_stray(&mut self, Event { at, name, .. }: &Event, until: SystemTime) {
+        let Ok(time) = until.duration_since(*at) else { return };
         self.strays.push(time);
         if time > STRAY_TIMEOUT {
             self.violations.push(format!("{name} was started again, and ran for {time:.1?}"));
@@ -64,40 +65,38 @@ pub fn judge(mut events: Vec<Event>, stop_first: &[Service], end: SystemTime) ->
     events.sort_by_key(|event| event.at);
     let slot = |name: &str| name.rsplit_once('.').map(|(slot, _)| slot.to_owned());
     let mut verdict = Verdict::default();
-    // For each running container, since when it is a stray.
-    let mut running = BTreeMap::<&str, Option<SystemTime>>::new();
-    let mut exits = BTreeMap::<&str, SystemTime>::new();
+    // The start of each running container, and whether that is a stray.
+    let mut running = BTreeMap::<&str, (&Event, bool)>::new();
+    let mut have_run = BTreeSet::new();
 
-    for Event { at, is_start, name } in &events {
+    for event @ Event { at, is_start, name, machine } in &events {
         if !is_start {
-            exits.insert(name, *at);
-            let since = running.remove(name.as_str()).flatten();
-            verdict.end_stray(name, since, *at);
+            if let Some((start, true)) = running.remove(name.as_str()) {
+                verdict.end_stray(start, *at);
+            }
             continue;
         }
         if running.contains_key(name.as_str()) {
             continue;
         }
 
-        let is_first = !exits.contains_key(name.as_str());
+        let is_first = have_run.insert(name);
         let service = name.split('.').next().and_then(Service::named);
         if is_first && *at > UNIX_EPOCH && service.is_some_and(|it| stop_first.contains(&it)) {
             verdict.starts += 1;
-            for (other, since) in running.iter().filter(|(other, _)| slot(other) == slot(name)) {
-                // The start of a `docker restart` follows its exit at once, and is no excuse.
-                let is_simultaneous = since.is_some_and(|since| {
-                    *at < since + START_TIME && exits[other] + START_TIME < since
-                });
-                if is_simultaneous {
+            for (other, is_stray) in running.values().filter(|(it, _)| slot(&it.name) == slot(name))
+            {
+                if *is_stray && other.machine != *machine && *at < other.at + START_TIME {
                     verdict.simultaneous_starts += 1;
                 } else {
-                    verdict.violations.push(format!("{name} started beside {other}"));
+                    verdict.violations.push(format!("{name} started beside {}", other.name));
                 }
             }
         }
-        running.insert(name, (!is_first).then_some(*at));
+        running.insert(name, (event, !is_first));
     }
-    running.into_iter().for_each(|(name, since)| verdict.end_stray(name, since, end));
+    let strays = running.into_values().filter(|(_, is_stray)| *is_stray);
+    strays.for_each(|(start, _)| verdict.end_stray(start, end));
     verdict
 }
 
@@ -111,15 +110,17 @@ mod tests {
             ("0 start a, 5 die a, 6 start a, 7 die a, 9 start b", 0),
             ("0 start a, 5 die a, 6 start a, 9 start b, 12 die a", 1),
             ("0 start a, 5 die a, 6 start a, 7 start b, 8 die a", 1),
-            ("0 start a, 1 die a, 6 start a, 7 start b, 8 die a", 0),
-            ("0 start a, 1 die a, 6 start a, 9 start b, 10 die a", 1),
+            ("0 start a, 1 die a, 6 start a, 7 start remote, 8 die a", 0),
+            ("0 start a, 1 die a, 6 start a, 9 start remote, 10 die a", 1),
+            ("5 start a, 6 start remote", 1),
             ("0 start a, 0 die a, 0 start b, 6 start a, 7 die a", 0),
             ("0 start a, 5 die a, 6 start a, 17 die a", 1),
             ("0 start a, 5 die a, 6 start a", 1),
         ] {
             let event = |text: &str| {
                 let (seconds, rest) = text.split_once(' ')?;
-                Event::parse(&format!("{seconds}000000000 {}", rest.replace(' ', " shop_db.1.")))
+                let line = format!("{seconds}000000000 {}", rest.replace(' ', " shop_db.1."));
+                Event::parse(rest.ends_with("remote").into(), &line)
             };
             let events = history.split(", ").filter_map(event).collect();
             let verdict = judge(events, &[Service::Database], UNIX_EPOCH + Duration::from_secs(60));

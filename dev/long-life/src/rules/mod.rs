@@ -8,7 +8,7 @@
 //!    unless the operator has rolled back: [`versions`].
 //! 5. No stop-first task starts while another container of its slot runs, and a container that was
 //!    started again is gone within 10 s: [`containers`]. A `docker start` that meets the start of a
-//!    task is only counted, because neither can be seen before it is complete.
+//!    task on another machine is only counted, because neither can be seen before it is complete.
 
 pub mod claims;
 pub mod containers;

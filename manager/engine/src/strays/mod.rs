@@ -2,8 +2,10 @@
 //!
 //! The leader knows which tasks have ended, so it gets the list, and names the strays. Two kinds are
 //! evident here, and are stopped also without a leader: a real container whose holder has ended, and
-//! an old container that was started again beside the next one of its slot.
+//! an old container that was started again beside the next one of its slot. `replaced` keeps most of
+//! those from starting.
 
+mod replaced;
 #[cfg(test)]
 mod tests;
 
@@ -140,6 +142,10 @@ impl Strays {
         if self.access != ContainerAccess::None {
             self.found.send_replace(Arc::new(Found { containers, running_tasks }));
         }
+        if self.access == ContainerAccess::All {
+            let found = Arc::clone(&self.found.borrow());
+            replaced::prevent_starts(&self.docker, &found.containers).await?;
+        }
 
         // The end of the last orphan causes another search.
         if has_holders && !has_orphans {
@@ -152,10 +158,8 @@ impl Strays {
     /// Kills each container that was started again beside a later one of its slot.
     async fn kill_reruns(&self, running: &[&Container]) -> Result<(), Status> {
         let mut slots = BTreeMap::<&str, Vec<&Container>>::new();
-        for container in running.iter().filter(|container| !container.is_real()) {
-            if let Some((slot, _)) =
-                container.label(TASK_NAME_LABEL).and_then(|it| it.rsplit_once('.'))
-            {
+        for container in running {
+            if let Some(slot) = slot(container) {
                 slots.entry(slot).or_default().push(container);
             }
         }
@@ -199,6 +203,12 @@ impl Strays {
             }
         });
     }
+}
+
+/// Returns the slot of a container that an engine has created for a task.
+fn slot(container: &Container) -> Option<&str> {
+    let name = container.label(TASK_NAME_LABEL).filter(|_| !container.is_real())?;
+    Some(name.rsplit_once('.')?.0)
 }
 
 /// Returns the tasks that have a real container, but no holder.

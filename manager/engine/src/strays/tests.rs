@@ -39,6 +39,27 @@ async fn an_old_container_is_killed_only_if_it_was_started_again_beside_the_next
 }
 
 #[tokio::test]
+async fn only_an_ended_container_with_a_successor_is_kept_from_starting_and_only_once() {
+    let listed = |id: &str, name: &str, network: &str| {
+        let settings = json!({ "Networks": { network: {} } });
+        let labels = json!({ TASK_NAME_LABEL: name });
+        json!({ "Id": id, "State": "", "Labels": labels, "NetworkSettings": settings })
+    };
+    let live = [serde_json::from_value(listed("2", "db.1.new", "default")).unwrap()];
+    for (case, ended, is_kept) in [
+        ("its slot has the next one", listed("1", "db.1.old", "default"), true),
+        ("the last one of its slot", listed("1", "db.2.old", "default"), false),
+        ("it has just ended", listed("2", "db.1.new", "default"), false),
+        ("done before", listed("1", "db.1.old", replaced::MISSING_NETWORK), false),
+    ] {
+        let fake = FakeEngine::by_uri(move |_, _| json!([ended]));
+        replaced::prevent_starts(&Docker(fake.engine.clone()), &live).await.unwrap();
+        let has_connected = fake.requests.lock().iter().any(|path| path.ends_with("/connect"));
+        assert_eq!(has_connected, is_kept, "{case}");
+    }
+}
+
+#[tokio::test]
 async fn the_leader_learns_of_running_and_restarted_tasks_only_with_full_access() {
     let containers = vec![container('1', "old", 600), container('2', "new", 60)];
     let restart = json!({ "Actor": { "Attributes": { TASK_LABEL: "new" } } });

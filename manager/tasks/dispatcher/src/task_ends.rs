@@ -103,8 +103,8 @@ async fn confirm_and_write(
         Some(daemons) => daemons.confirm_end(&task).await,
         None => false,
     };
-    let reported = task.status.unwrap_or_default();
-    let status = if was_restarted { strays::as_replaced(&reported) } else { reported };
+    let status =
+        if was_restarted { strays::as_replaced(&task) } else { task.status.unwrap_or_default() };
     loop {
         let write = |tx: &mut _| write_task(leadership, tx, id, &status, is_after_absence);
         let written = leadership.store.update(write).await;

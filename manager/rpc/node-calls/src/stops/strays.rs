@@ -120,7 +120,7 @@ fn replace(tx: &mut Tx, id: &str) -> Result<(), StoreError> {
         return Ok(());
     }
 
-    let mut status = as_replaced(&task.status.clone().unwrap_or_default());
+    let mut status = as_replaced(&task);
     if !has_ended(&task) {
         (status.timestamp, status.applied_at) = (Some(tx.now()), Some(tx.now()));
     }

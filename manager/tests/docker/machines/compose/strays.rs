@@ -20,6 +20,7 @@ const DATABASE: &str = r#"
 const VOLUMES: &str = "\nvolumes: {data: {}}";
 /// Prints the runs that have written again after another one.
 const OVERLAPS: &str = "uniq ../docker/volumes/home_data/_data/log | sort | uniq -d";
+const REPLACED: &str = "skep-has-replaced-this-container";
 const RUNNING: &str = "docker ps -q -f name=home_db";
 
 /// Waits until one task runs, in another container than `old`, and returns that.
@@ -75,8 +76,28 @@ async fn a_start_by_hand_brings_a_stopped_service_back_and_does_not_disturb_a_ru
     home.sh(&format!("docker start {first}"));
     let second = wait_for_replacement(&home, &first);
 
-    home.sh(&format!("docker start {first}"));
+    let networks = "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}} {{end}}";
+    home.until(&format!("docker inspect -f '{networks}' {first}"), REPLACED);
+    for verb in ["start", "restart"] {
+        home.0.refuses(&home.line(&format!("docker {verb} {first}")), 1, REPLACED);
+    }
+    assert_eq!(home.sh(RUNNING), second);
+    assert_eq!(home.sh(OVERLAPS), "");
+
+    // The manual has this way to start it nevertheless. It is killed then.
+    home.sh(&format!("docker network disconnect --force {REPLACED} {first}; docker start {first}"));
     assert_eq!(wait_for_replacement(&home, &first), second);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_docker_restart_has_killed_is_shown_as_killed() {
+    let Some(home) = Home::start().await else { return };
+    home.save("\n  web: *all\n  db: {<<: *all, stop_signal: TERM, stop_grace_period: 1m}");
+    home.sh("skep up --quiet");
+
+    home.sh(&format!("docker restart -t 1 $({RUNNING})"));
+
+    home.until("skep service ps --no-trunc --format '{{.Error}}' home_db", "killed: Docker's own");
 }
 
 #[tokio::test(flavor = "multi_thread")]

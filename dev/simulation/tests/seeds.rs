@@ -24,7 +24,9 @@ fn a_few_histories_of_clones_keep_all_rules() {
 
 #[test]
 fn daemons_stop_tasks_and_strays_amid_faults() {
-    let text = run(&["--stops", "--seed", "1"]);
+    // The first history has partitions, and only the second has commands by hand.
+    assert!(run(&["--stops", "--seed", "1"]).contains("is stopped directly"));
+    let text = run(&["--stops", "--seed", "2"]);
     assert!(text.contains("is stopped directly") && text.contains("is killed"), "{text}");
 }
 

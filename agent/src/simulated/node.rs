@@ -104,7 +104,8 @@ impl SimulatedNode {
         self.advance(&mut state, id, now);
     }
 
-    /// Returns how many stop signals the container of a task has got, from the engine or from others.
+    /// Returns how many stop signals the container of a task has got, from the engine or from
+    /// others.
     pub fn signals(&self, id: TaskId) -> u8 {
         self.state.lock().tasks.get(&id).map_or(0, |task| task.signals)
     }

@@ -1,7 +1,8 @@
 //! Stray containers: those of tasks that run although they should not.
 //!
 //! An engine starts the container of a task once, and ignores it after its first exit. But
-//! `docker restart` and `docker start` run it again, without its DNS names and beside the next task.
+//! `docker restart` and `docker start` run it again, without its DNS names and beside the next
+//! task.
 
 use skep_proto::swarmkit::{Task, TaskState, TaskStatus};
 

@@ -1,5 +1,6 @@
 //! The containers of a worker, and the daemon beside it that stops them. A real daemon withholds a
-//! signal that the engine's events show. This one does not, so that the leader alone must get it right.
+//! signal that the engine's events show. This one does not, so that the leader alone must get it
+//! right.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -2,12 +2,13 @@
 //! Each manager has an [`engine`], on which the user also restarts and starts containers by hand.
 //!
 //! - `one_signal`: a container that only Skep stops gets one signal.
-//! - `one_writer`: after a restart by hand, no task starts on that machine while the container runs.
+//! - `one_writer`: after a restart by hand, no task starts on that machine while the container
+//!   runs.
 //! - `strays`: a container whose task has ended is stopped.
 //! - `convergence`: in the end, the service has its task.
 //!
-//! With partitions and stalls, a daemon can be away for longer than the leader waits. Those histories
-//! have no commands by hand.
+//! With partitions and stalls, a daemon can be away for longer than the leader waits. Those
+//! histories have no commands by hand.
 
 mod engine;
 

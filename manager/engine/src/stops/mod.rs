@@ -1,4 +1,5 @@
-//! Stops the containers of tasks, so that each gets its signal once and then its whole grace period.
+//! Stops the containers of tasks, so that each gets its signal once and then its whole grace
+//! period.
 
 mod run;
 #[cfg(test)]
@@ -122,8 +123,8 @@ impl Stops {
         }
     }
 
-    /// Inspects a container, unless it has stopped. The engine answers only after a start that is in
-    /// progress, as in a `docker restart`. Its list of containers does not wait for that.
+    /// Inspects a container, unless it has stopped. The engine answers only after a start that is
+    /// in progress, as in a `docker restart`. Its list of containers does not wait for that.
     pub async fn running(&self, id: &str) -> Result<Option<Run>, Status> {
         match self.docker.0.ask(get(&format!("/containers/{}/json", checked_id(id)?))).await {
             Ok(inspected) => Ok(Run::of(&inspected)),

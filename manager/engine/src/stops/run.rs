@@ -93,7 +93,8 @@ impl Run {
             && other_created < time(&self.state.started_at)
     }
 
-    /// Returns the container's own grace period. Of the containers of tasks, only real ones have it.
+    /// Returns the container's own grace period. Of the containers of tasks, only real ones have
+    /// it.
     pub fn stop_timeout(&self) -> Option<Duration> {
         self.config.stop_timeout?.try_into().ok().map(Duration::from_secs)
     }

@@ -1,9 +1,9 @@
 //! Follows which containers run on the engine, and deals with those of tasks that should not.
 //!
-//! The leader knows which tasks have ended, so it gets the list, and names the strays. Two kinds are
-//! evident here, and are stopped also without a leader: a real container whose holder has ended, and
-//! an old container that was started again beside the next one of its slot. `replaced` keeps most of
-//! those from starting.
+//! The leader knows which tasks have ended, so it gets the list, and names the strays. Two kinds
+//! are evident here, and are stopped also without a leader: a real container whose holder has
+//! ended, and an old container that was started again beside the next one of its slot. `replaced`
+//! keeps most of those from starting.
 
 mod replaced;
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Keeps `docker start` from running the ended container of a task beside the next one. A kill would
-//! come too late: half a second is enough for a database to open its files.
+//! Keeps `docker start` from running the ended container of a task beside the next one. A kill
+//! would come too late: half a second is enough for a database to open its files.
 //!
 //! An engine lets a stopped container join a network that does not exist, and then refuses to start
 //! it. The container keeps its log.

@@ -37,8 +37,9 @@ impl Writer<'_> {
             !mount.readonly && source.starts_with(&reported.data)
         };
         let stays_here = || {
-            let slots = sticky_slots::list(tables, &reported.service_name).unwrap_or_default();
-            slots.iter().any(|slot| slot.node_id == node.id)
+            // A slot whose record cannot be read may be here.
+            let slots = sticky_slots::list(tables, &reported.service_name).ok();
+            slots.is_none_or(|slots| slots.iter().any(|slot| slot.node_id == node.id))
                 || pins::is_pinned_on(tables, &reported.data, &node.id)
         };
         mounts(service.task_spec()).iter().any(is_mounted) && (runs_here() || stays_here())

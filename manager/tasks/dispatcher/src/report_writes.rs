@@ -172,8 +172,8 @@ pub(super) struct Written {
     delay: Option<Duration>,
 }
 
-/// Writes the status of a task. `is_after_absence` is [`was_node_away`] at the time of a report that
-/// was held back.
+/// Writes the status of a task. `is_after_absence` is [`was_node_away`] at the time of a report
+/// that was held back.
 pub(super) fn write_task(
     leadership: &Leadership,
     tx: &mut Tx,

@@ -8,9 +8,9 @@
 //! for its final form. The stored status may lag, because the engine cannot start before that.
 //!
 //! Stock managers send all labels, and nothing records which form an engine has. But an engine
-//! ignores a task whose desired state is lower than the one that it knows, and STARTING, RUNNING and
-//! COMPLETE all start a task. [`start_state`] chooses among them so that the engine keeps the form
-//! in which it began the start.
+//! ignores a task whose desired state is lower than the one that it knows, and STARTING, RUNNING
+//! and COMPLETE all start a task. [`start_state`] chooses among them so that the engine keeps the
+//! form in which it began the start.
 
 use skep_objects::task::{is_alive, state};
 use skep_proto::{

@@ -1,8 +1,8 @@
 //! Holds back the report that a task has ended, until the daemon on its node has seen that no
 //! container of the task runs.
 //!
-//! An engine reports the first exit of a container, also that of a `docker restart`. Everything that
-//! waits for the end of a task reads the store: the next task, a move of a volume, a backup, a
+//! An engine reports the first exit of a container, also that of a `docker restart`. Everything
+//! that waits for the end of a task reads the store: the next task, a move of a volume, a backup, a
 //! removal. So none of them begins beside a container that runs again.
 
 use std::collections::HashSet;

@@ -36,7 +36,8 @@ const ID_BYTES_MAX: usize = 64;
 /// Limits on the ports on one address of a node, and on the texts of each.
 const LOCAL_PORTS_MAX: usize = 10_000;
 const LOCAL_PORT_BYTES_MAX: usize = 512;
-/// The maximum number of foreign writers in a report. Each mount of Compose's containers can be one.
+/// The maximum number of foreign writers in a report. Each mount of Compose's containers can be
+/// one.
 const FOREIGN_WRITERS_MAX: usize = 500;
 /// The longest text that is kept of a report.
 const TEXT_CHARS_MAX: usize = 300;

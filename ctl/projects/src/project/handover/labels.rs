@@ -47,8 +47,8 @@ pub fn changed(
     Some(Difference::new(container.key(), what, remedy))
 }
 
-/// Describes a label that asks a backup program to stop the container while it copies the data, such
-/// as `docker-volume-backup.stop-during-backup`.
+/// Describes a label that asks a backup program to stop the container while it copies the data,
+/// such as `docker-volume-backup.stop-during-backup`.
 pub fn stopped_for_backups(container: &Container) -> Option<Difference> {
     let asks_for_stop = |(name, value): &(&str, &str)| {
         let has_word = |word: &str| name.split(['.', '-', '_']).any(|it| it == word);

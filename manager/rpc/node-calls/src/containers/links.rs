@@ -179,8 +179,8 @@ impl Links {
         }
     }
 
-    /// Has a node answer a call, and passes `input` on to it. After an error, the node has not begun
-    /// the call, and never will.
+    /// Has a node answer a call, and passes `input` on to it. After an error, the node has not
+    /// begun the call, and never will.
     pub(crate) async fn call(
         &self,
         node_id: &str,

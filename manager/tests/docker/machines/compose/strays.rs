@@ -2,8 +2,8 @@
 
 use super::holders::Home;
 
-/// Writes the number of its run again and again. The next task has no delay. The other service keeps
-/// the network on the engine.
+/// Writes the number of its run again and again. The next task has no delay. The other service
+/// keeps the network on the engine.
 const DATABASE: &str = r#"
   web: *all
   db:

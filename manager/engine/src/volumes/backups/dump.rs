@@ -5,13 +5,11 @@ use std::{io, os::unix::fs::FileExt as _, path::Path};
 use skep_diagnosis::finding::shortened;
 use skep_proto::skep::{ResticProgress, VolumeCommand};
 use skep_restic::{Progress, catalog::DUMP_FILE};
+use skep_sql_dump::{Format, notes::Notes};
 use tokio::{fs::File, io::BufWriter};
 use tonic::Status;
 
-use super::{
-    Done, details, exec,
-    sql_dump::{Format, notes::Notes},
-};
+use super::{Done, details, exec};
 use crate::volumes::{
     Volumes,
     docker::generate_name,

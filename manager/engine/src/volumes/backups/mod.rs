@@ -6,7 +6,6 @@ mod exec;
 mod fetch;
 mod pause;
 mod save;
-mod sql_dump;
 #[cfg(test)]
 mod tests;
 

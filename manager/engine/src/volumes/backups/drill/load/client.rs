@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use skep_input::duration::duration_text;
 use skep_objects::databases::Database;
+use skep_sql_dump::{
+    notes::SavedFile,
+    rows::{Contents, Question},
+};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -13,14 +17,10 @@ use super::{
     dump::{Dump, queries_name, write_readable},
     exit_of,
 };
-use crate::volumes::backups::{
-    exec::{self, Exit},
-    sql_dump::{
-        notes::SavedFile,
-        rows::{Contents, Question},
-    },
+use crate::volumes::{
+    backups::exec::{self, Exit},
+    streams::blocking,
 };
-use crate::volumes::streams::blocking;
 
 /// A new database takes as long as its machine and its init scripts need. This only ends the wait
 /// for one that listens somewhere else.

@@ -7,12 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::super::config::DUMP_FOLDER;
-use crate::volumes::backups::sql_dump::{
+use skep_sql_dump::{
     Format,
     notes::Notes,
     rows::{Contents, EMPTY_SEARCH_PATH, Question},
 };
+
+use super::super::config::DUMP_FOLDER;
 
 /// `pg_dump` names all objects with their schema, but not those within the text of a function. An
 /// index on a function that calls an extension would fail without the usual schema.

@@ -24,6 +24,7 @@ use skep_diagnosis::finding::counted;
 use skep_folder_copy::Target;
 use skep_objects::databases::Database;
 use skep_proto::{skep::DrillCommand, swarmkit::mount::Type};
+use skep_sql_dump::{Format, errors, rows::Question};
 use tonic::Status;
 
 use self::{client::Client, dump::Dump};
@@ -37,7 +38,6 @@ use crate::volumes::{
     backups::{
         Done,
         exec::{self, Exit},
-        sql_dump::{Format, errors, rows::Question},
     },
     docker::generate_name,
     kept::folders,

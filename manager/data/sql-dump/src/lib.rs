@@ -1,6 +1,8 @@
 //! What Skep knows of the plain dumps of PostgreSQL, MySQL and MariaDB. `psql` and `mysql` load a
 //! dump that lacks its end without an error, and `psql` exits with 0 after any error.
 
+#![forbid(unsafe_code)]
+
 pub mod errors;
 pub mod notes;
 pub mod rows;

@@ -2,8 +2,8 @@
 
 use super::holders::Home;
 
-/// Writes the number of its run again and again. The next task has no delay. The other service
-/// keeps the network on the engine.
+/// Writes the number of its run again and again, also for 2 s after its signal. The next task has
+/// no delay. The other service keeps the network on the engine.
 const DATABASE: &str = r#"
   web: *all
   db:
@@ -15,8 +15,8 @@ const DATABASE: &str = r#"
       - sh
       - -c
       - |
-        trap 'exit 0' TERM; run=$$(cat /proc/sys/kernel/random/uuid)
-        while :; do echo $$run >> /data/log; touch /tmp/started; usleep 20000; done"#;
+        trap 'left=100' TERM; left=-1; run=$$(cat /proc/sys/kernel/random/uuid)
+        until [ $$((left -= 1)) = 0 ]; do echo $$run >> /data/log; touch /tmp/started; usleep 20000; done"#;
 const VOLUMES: &str = "\nvolumes: {data: {}}";
 /// Prints the runs that have written again after another one.
 const OVERLAPS: &str = "uniq ../docker/volumes/home_data/_data/log | sort | uniq -d";
@@ -57,6 +57,9 @@ async fn a_restart_while_skepd_is_down_is_found_before_the_next_task_starts() {
 
     home.0.kill_skepd();
     home.sh(&format!("docker restart {container}"));
+    // After 200 lines it is too old to be killed, and so writes while it stops.
+    let lines = "uniq -c ../docker/volumes/home_data/_data/log | awk 'NR == 2 { print $1 }'";
+    home.until(&format!("test $({lines}) -gt 200 && echo it is old"), "it is old");
     home.0.start_skepd(&[]);
 
     wait_for_replacement(&home, &container);

@@ -206,9 +206,10 @@ impl SharedNetwork {
         let (mut shared, containers) = (self.clone(), machine.read_containers().await?);
         shared.add_members(&containers);
 
-        let replaced = match self.is_kept {
-            true => Ok(()),
-            false => self.create_bridge(connection, machine, &containers).await,
+        let replaced = if self.is_kept {
+            Ok(())
+        } else {
+            self.create_bridge(connection, machine, &containers).await
         };
         // If the overlay network has stayed, the containers return to that.
         let connected = shared.connect_members(machine).await;

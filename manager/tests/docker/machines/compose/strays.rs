@@ -51,8 +51,9 @@ async fn a_restarted_container_is_replaced_before_the_next_one_starts_and_is_no_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_while_skepd_is_down_is_found_before_the_next_task_starts() {
     let Some(home) = Home::start().await else { return };
-    // Under this policy, the engine's report of the exit would start the next task at once.
-    home.save(&format!("{DATABASE}{VOLUMES}").replace("on-failure", "any"));
+    // The stop outlasts the engine's return, whose report would start the next task at once.
+    let database = DATABASE.replace("on-failure", "any").replace("left=100", "left=600");
+    home.save(&format!("{database}\n    stop_grace_period: 1m{VOLUMES}"));
     home.sh("skep up --quiet");
     let container = wait_for_replacement(&home, "none");
 

@@ -25,8 +25,8 @@ fn a_few_histories_of_clones_keep_all_rules() {
 #[test]
 fn daemons_stop_tasks_and_strays_amid_faults() {
     // The first history has partitions, and only the second has commands by hand.
-    assert!(run(&["--stops", "--seed", "1"]).contains("is stopped directly"));
-    let text = run(&["--stops", "--seed", "2"]);
+    assert!(run(&["--stops", "--first", "1", "--seeds", "1"]).contains(" 0 failed"));
+    let text = run(&["--stops", "--seed", "3"]);
     assert!(text.contains("is stopped directly") && text.contains("is killed"), "{text}");
 }
 

@@ -38,8 +38,8 @@ impl Writer<'_> {
         };
         let stays_here = || {
             // A slot whose record cannot be read may be here.
-            let slots = sticky_slots::list(tables, &reported.service_name).ok();
-            slots.is_none_or(|slots| slots.iter().any(|slot| slot.node_id == node.id))
+            let Ok(slots) = sticky_slots::list(tables, &reported.service_name) else { return true };
+            slots.iter().any(|slot| slot.node_id == node.id)
                 || pins::is_pinned_on(tables, &reported.data, &node.id)
         };
         mounts(service.task_spec()).iter().any(is_mounted) && (runs_here() || stays_here())

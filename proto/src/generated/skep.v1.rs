@@ -3004,9 +3004,15 @@ pub struct Backup {
     /// Only in lists: the last drill of its service that has passed was on its run.
     #[prost(bool, tag = "16")]
     pub is_proven: bool,
-    /// Whether its run has left out other data of the service, for whose copy the node had no room.
+    /// Whether its run has left out other data of the service, which it could not save.
     #[prost(bool, tag = "17")]
     pub is_partial: bool,
+    /// The worker whose repository has the snapshot. Empty for the main repository.
+    #[prost(string, tag = "18")]
+    pub worker_id: ::prost::alloc::string::String,
+    /// Whether it is a dump that lacks a database.
+    #[prost(bool, tag = "19")]
+    pub is_incomplete: bool,
 }
 /// Nested message and enum types in `Backup`.
 pub mod backup {
@@ -3195,6 +3201,9 @@ pub struct ResticProgress {
     /// The last message of DUMP has it: what the dump lacks. Empty if it is whole.
     #[prost(string, tag = "8")]
     pub missing: ::prost::alloc::string::String,
+    /// For COPY_PAUSED: the volume or host path that is being read. After a failure, the one that has caused it.
+    #[prost(string, tag = "9")]
+    pub current_name: ::prost::alloc::string::String,
 }
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3413,6 +3422,12 @@ pub struct VolumeOperation {
     /// For a scheduled backup: it fails unless its copy begins by this time, in Unix seconds. 0 for no limit.
     #[prost(int64, tag = "25")]
     pub start_before: i64,
+    /// The services of which a task did not end within its grace period, and was killed.
+    #[prost(string, repeated, tag = "26")]
+    pub killed_service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The volume or host path whose copy has failed, if only that is the cause of the failure.
+    #[prost(string, tag = "27")]
+    pub failed_name: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `VolumeOperation`.
 pub mod volume_operation {
@@ -9905,7 +9920,7 @@ pub struct BackupRepository {
     /// With the operator's password, which also seals the state of the swarm.
     #[prost(message, optional, tag = "2")]
     pub access: ::core::option::Option<ResticAccess>,
-    /// With a second password. A node cannot open the state of the swarm with it.
+    /// The key that all nodes got up to 0.8.0. It is not used, and is set until it is removed from the repository.
     #[prost(message, optional, tag = "3")]
     pub node_access: ::core::option::Option<ResticAccess>,
     #[prost(message, optional, tag = "4")]
@@ -9913,6 +9928,9 @@ pub struct BackupRepository {
     /// Not set if an older version has written the record. Any node may have had the keys then.
     #[prost(message, optional, tag = "5")]
     pub key_holders: ::core::option::Option<KeyHolders>,
+    /// The workers for which this swarm has initialized a repository below this one.
+    #[prost(string, repeated, tag = "6")]
+    pub worker_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The nodes that have had the keys of the repository.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10049,12 +10067,9 @@ pub struct BackupRun {
     pub is_on_same_disk: bool,
     #[prost(message, optional, tag = "35")]
     pub drill: ::core::option::Option<Drill>,
-    /// The data that a backup does not save, because the node has no room for its copy.
+    /// The data that a backup cannot save. It saves the others.
     #[prost(message, repeated, tag = "36")]
-    pub oversized: ::prost::alloc::vec::Vec<RunVolume>,
-    /// How much room there is, and how much all data needs.
-    #[prost(string, tag = "37")]
-    pub lack_of_room: ::prost::alloc::string::String,
+    pub left_out: ::prost::alloc::vec::Vec<RunVolume>,
     /// For a backup: what its dump lacks.
     #[prost(string, tag = "38")]
     pub missing: ::prost::alloc::string::String,
@@ -10067,6 +10082,15 @@ pub struct BackupRun {
     /// For a restore: the image that has loaded each dump, by the name of the volume.
     #[prost(btree_map = "string, string", tag = "41")]
     pub loading_images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// For a backup that has killed tasks: their services.
+    #[prost(string, repeated, tag = "42")]
+    pub killed_service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For each name in left_out: why it cannot be saved, and what to do.
+    #[prost(btree_map = "string, string", tag = "43")]
+    pub left_out_errors: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
@@ -10330,12 +10354,18 @@ pub struct BackupStatus {
     /// For the mode pause: how long the last good run has paused the tasks.
     #[prost(uint64, tag = "23")]
     pub pause_millis: u64,
-    /// For the swarm's state: a digest of the users' grants and credentials when the last run became due.
+    /// For the swarm's state: a digest of what a rebuild must not miss, when the last run became due.
     #[prost(fixed64, tag = "26")]
-    pub users_digest: u64,
+    pub essentials_digest: u64,
     /// For a drill: the IDs of the backups whose last drill has failed, the newest last.
     #[prost(string, repeated, tag = "27")]
     pub failed_backup_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For BACKUP_FAILURE_KILLED: a digest of the container of each killed service, by the service's name.
+    #[prost(btree_map = "string, fixed64", tag = "28")]
+    pub killed_digests: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// Nested message and enum types in `BackupStatus`.
 pub mod backup_status {
@@ -10664,10 +10694,12 @@ pub enum BackupFailure {
     AppendOnly = 2,
     /// In a drill, the service did not work on the backup.
     Unusable = 3,
-    /// The run has saved its other data, but the node had no room for a copy of this.
-    Oversized = 4,
+    /// The run has saved its other data, but not this. A retry would stop or pause tasks in vain.
+    LeftOut = 4,
     /// The dump is saved, but its login could not read all databases.
     Incomplete = 5,
+    /// A task did not end within its grace period, and was killed.
+    Killed = 6,
 }
 impl BackupFailure {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10680,8 +10712,9 @@ impl BackupFailure {
             Self::Damage => "BACKUP_FAILURE_DAMAGE",
             Self::AppendOnly => "BACKUP_FAILURE_APPEND_ONLY",
             Self::Unusable => "BACKUP_FAILURE_UNUSABLE",
-            Self::Oversized => "BACKUP_FAILURE_OVERSIZED",
+            Self::LeftOut => "BACKUP_FAILURE_LEFT_OUT",
             Self::Incomplete => "BACKUP_FAILURE_INCOMPLETE",
+            Self::Killed => "BACKUP_FAILURE_KILLED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10691,8 +10724,9 @@ impl BackupFailure {
             "BACKUP_FAILURE_DAMAGE" => Some(Self::Damage),
             "BACKUP_FAILURE_APPEND_ONLY" => Some(Self::AppendOnly),
             "BACKUP_FAILURE_UNUSABLE" => Some(Self::Unusable),
-            "BACKUP_FAILURE_OVERSIZED" => Some(Self::Oversized),
+            "BACKUP_FAILURE_LEFT_OUT" => Some(Self::LeftOut),
             "BACKUP_FAILURE_INCOMPLETE" => Some(Self::Incomplete),
+            "BACKUP_FAILURE_KILLED" => Some(Self::Killed),
             _ => None,
         }
     }

@@ -35,10 +35,10 @@ impl Runner {
                 if fitting.contains(&index) {
                     run.volumes.push(volume);
                 } else {
-                    run.oversized.push(RunVolume { backup: None, ..volume });
+                    run.left_out_errors.insert(volume.name.clone(), lack.clone());
+                    run.left_out.push(RunVolume { backup: None, ..volume });
                 }
             }
-            run.lack_of_room = lack;
         })
         .await
     }
@@ -73,14 +73,14 @@ fn fitting(copies: &[VolumeFacts]) -> Vec<usize> {
 /// Returns a message that says which data a run left out, why, and what to do. Returns `None` if
 /// the run left nothing out.
 pub fn explanation(run: &BackupRun) -> Option<String> {
-    if run.oversized.is_empty() {
+    if run.left_out.is_empty() {
         return None;
     }
-    let names: Vec<&str> = run.oversized.iter().map(|volume| volume.name.as_str()).collect();
+    let names: Vec<&str> = run.left_out.iter().map(|volume| volume.name.as_str()).collect();
     Some(format!(
         "it has left out {}, because {}; free some space there, or list the other mounts in the \
          label skep.volume-backup.only",
         names.join(", "),
-        run.lack_of_room
+        run.left_out_errors.values().next()?
     ))
 }

@@ -145,7 +145,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
     let is_oversized =
-        run.oversized.iter().any(|part| (&part.name, part.slot) == (&status.volume, status.slot));
+        run.left_out.iter().any(|part| (&part.name, part.slot) == (&status.volume, status.slot));
     let is_dump = run.volumes.first().is_some_and(|dump| dump.name == status.volume);
     // A drill that could not be run says nothing new about the backup.
     let is_unusable = |failure| failure == BackupFailure::Unusable;
@@ -158,7 +158,7 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
         Phase::Done if status.is_damaged => {}
         Phase::Done if is_oversized => {
             fail(status, &oversized::explanation(run).unwrap_or_default(), now);
-            status.set_failure(BackupFailure::Oversized);
+            status.set_failure(BackupFailure::LeftOut);
         }
         Phase::Done if is_dump && let Some(why) = explain_missing(run) => {
             fail(status, &why, now);

@@ -381,7 +381,7 @@ fn draft(tx: &mut Tx, run: &BackupRun, writer: u32, created_at: i64) -> Result<B
         kind: kind.into(),
         history: writers::count_run(tx, &swarm, writer)?,
         parts: run.volumes.len().max(1).try_into().unwrap_or(u32::MAX),
-        is_partial: !run.oversized.is_empty(),
+        is_partial: !run.left_out.is_empty(),
         swarm,
         number: run.number,
         service_name: run.service_name.clone(),

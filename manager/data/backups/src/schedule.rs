@@ -204,7 +204,7 @@ pub fn status_keys(run: &BackupRun) -> Vec<Vec<String>> {
     match run.kind() {
         Kind::Restore => Vec::new(),
         Kind::Volumes => {
-            let volumes = run.volumes.iter().chain(&run.oversized);
+            let volumes = run.volumes.iter().chain(&run.left_out);
             volumes.map(|volume| status_key(Kind::Volumes, &volume.name, volume.slot)).collect()
         }
         Kind::Drill => vec![status_key(Kind::Drill, &run.service_name, run.drill_slot())],
@@ -240,7 +240,7 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
         // A restore of the newest state must not bring back what was revoked.
         if run.kind() == Kind::Swarm && !is_state_being_saved(tables) {
             let digest = users_digest(tables);
-            is_due |= std::mem::replace(&mut new.users_digest, digest) != digest;
+            is_due |= std::mem::replace(&mut new.essentials_digest, digest) != digest;
         }
         if is_due || old.as_ref() != Some(&new) {
             changes.push((new, is_due));
@@ -298,7 +298,7 @@ fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
         // Another drill of the same backup would fail too.
         BackupFailure::Unusable => false,
         // The other parts are saved. A retry would stop their tasks again, and find no more room.
-        BackupFailure::Oversized => false,
+        BackupFailure::LeftOut => false,
         // The next dump has the same login.
         BackupFailure::Incomplete => false,
         _ => status.failures > 0 && now - status.failed_at >= retry_delay(status.failures),

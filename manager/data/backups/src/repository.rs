@@ -83,6 +83,7 @@ impl Backups {
                 access: Some(prepared.access),
                 node_access: Some(prepared.node_access),
                 settings: Some(settings),
+                worker_ids: Vec::new(),
             };
             if old.as_ref().is_some_and(|old| old.id != new.id) {
                 forget_results(tx)?;

@@ -92,6 +92,12 @@ pub fn is_managers_engine(node: &Node) -> bool {
     label(node, ROLE_LABEL) == Some(MANAGER)
 }
 
+/// Whether the node's machine has the swarm's state with all its secrets: the node or its daemon is
+/// a manager.
+pub fn has_managers_state(node: &Node) -> bool {
+    node.role() == NodeRole::Manager || is_managers_engine(node)
+}
+
 /// Whether this is a manager's engine that counts as a worker in constraints.
 pub fn is_placed_as_worker(node: &Node) -> bool {
     is_managers_engine(node) && label(node, PLACEMENT_ROLE_LABEL) == Some(WORKER)

@@ -15,7 +15,7 @@ use skep_restic::{
 
 /// Lists the backups of all swarms in the repository.
 pub async fn catalog(restic: &Restic) -> Result<Catalog, Failure> {
-    Ok(Catalog::new(&restic.snapshots().await.map_err(unreadable)?))
+    Ok(Catalog::new(&restic.all_snapshots(&[]).await.map_err(unreadable)?))
 }
 
 /// Finds the backup of a swarm's state with this ID, or else the newest one, and downloads its

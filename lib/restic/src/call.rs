@@ -1,9 +1,10 @@
 //! Runs one command of restic to its end.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
+use skep_proto::skep::ResticAccess;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -41,6 +42,8 @@ pub struct Call {
     pub files_may_vanish: bool,
     /// `None` for the usual one.
     pub host_name: Option<HostName>,
+    /// A second repository on the same storage, from which the command reads.
+    pub source: Option<Arc<ResticAccess>>,
 }
 
 /// The handling of restic's standard output.
@@ -71,6 +74,7 @@ impl Call {
             folder: None,
             files_may_vanish: false,
             host_name: None,
+            source: None,
         }
     }
 }

@@ -5,12 +5,16 @@
 //! tags have the size. Both have the same `attempt` tag, which also survives `restic copy`.
 //! A receipt also says how many snapshots its run has. None of them counts until all have receipts.
 //! If a repair of the repository removes one of them later, the others still count.
+//!
+//! Receipts are in the main repository, which no worker can open. A worker chooses what its own
+//! repository has. So the receipt of such a snapshot names the worker, and has a digest of the tags.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use skep_proto::{
     ids::matches_prefix,
@@ -28,6 +32,7 @@ pub const SWARM_FILE: &str = "swarm.backup";
 const HOST_PREFIX: &str = "skep-";
 const RECEIPT_TAG: &str = "receipt";
 const PARTIAL_TAG: &str = "partial";
+const INCOMPLETE_TAG: &str = "incomplete";
 /// The characters that are percent-encoded when a tag holds the name of a host path. Volume names
 /// have none of them.
 const ENCODED: &AsciiSet =
@@ -78,10 +83,27 @@ pub fn receipt_tags(backup: &Backup, attempt: u64) -> Vec<String> {
     if backup.is_partial {
         tags.push(PARTIAL_TAG.to_owned());
     }
+    if backup.is_incomplete {
+        tags.push(INCOMPLETE_TAG.to_owned());
+    }
+    if !backup.worker_id.is_empty() {
+        tags.extend([tag("worker", &backup.worker_id), tag("digest", digest_of_tags(backup))]);
+    }
     if !backup.history.is_empty() {
         tags.extend([tag("parts", backup.parts), tag("history", history::text(&backup.history))]);
     }
     tags
+}
+
+/// Returns the workers whose repositories have backups, according to the receipts.
+pub fn worker_ids(snapshots: &[Snapshot]) -> BTreeSet<String> {
+    let receipts = snapshots.iter().filter(|snapshot| is_receipt(snapshot));
+    receipts.filter_map(|receipt| value(receipt, "worker")).map(str::to_owned).collect()
+}
+
+fn digest_of_tags(backup: &Backup) -> String {
+    let hash = digest(&SHA256, tags(backup, 0).join(",").as_bytes());
+    data_encoding::HEXLOWER.encode(&hash.as_ref()[..16])
 }
 
 /// Returns the name of the file in a receipt's snapshot. restic's own retention groups by that
@@ -112,6 +134,8 @@ pub struct Catalog {
     pub backups: Vec<Backup>,
     /// Snapshots without a receipt, which have no time and no size, and the others of their runs.
     pub unconfirmed: Vec<Backup>,
+    /// Snapshots that were copied from a backup into another repository, for a restore or a drill.
+    pub copies: Vec<Backup>,
     /// The ID of each backup's receipt.
     receipts: BTreeMap<String, String>,
     /// The stack of each backup that has one.
@@ -121,34 +145,40 @@ pub struct Catalog {
 impl Catalog {
     /// Ignores the snapshots that others have saved.
     pub fn new(snapshots: &[Snapshot]) -> Catalog {
-        let is_receipt = |snapshot: &&Snapshot| snapshot.tags.iter().any(|tag| tag == RECEIPT_TAG);
-        let (receipts, others): (Vec<_>, Vec<_>) = snapshots.iter().partition(is_receipt);
+        let (receipts, others): (Vec<_>, Vec<_>) = snapshots.iter().partition(|it| is_receipt(it));
         let receipts = BTreeMap::from_iter(receipts.into_iter().map(|one| (attempt(one), one)));
-
-        // Count the parts of each run that have a receipt, but whose data snapshot is gone.
-        let with_data = BTreeSet::from_iter(others.iter().map(|one| attempt(one)));
-        let without_data = receipts.values().filter(|one| !with_data.contains(&attempt(one)));
-        let mut lost_parts: BTreeMap<_, usize> = BTreeMap::new();
-        for receipt in without_data {
-            let swarm = receipt.hostname.strip_prefix(HOST_PREFIX).unwrap_or_default();
-            let history = value(receipt, "history").unwrap_or_default();
-            *lost_parts.entry((swarm, history.to_owned())).or_default() += 1;
-        }
 
         // A backup is confirmed only if it has a receipt.
         let mut catalog = Catalog::default();
+        let mut with_data = BTreeSet::new();
+        let mut elsewhere = Vec::new();
         for snapshot in others {
             let Some(backup) = described(snapshot) else { continue };
             match receipts.get(&attempt(snapshot)) {
-                Some(receipt) => {
+                Some(receipt) if confirms(receipt, &backup) => {
+                    with_data.insert(attempt(snapshot));
                     catalog.receipts.insert(backup.id.clone(), receipt.id.clone());
                     if let Some(stack) = value(receipt, "stack") {
                         catalog.stacks.insert(backup.id.clone(), stack.to_owned());
                     }
                     catalog.backups.push(confirmed(backup, receipt));
                 }
+                Some(_) => elsewhere.push((attempt(snapshot), backup)),
                 None => catalog.unconfirmed.push(backup),
             }
+        }
+
+        // A copy whose original is gone may be the last one, so it is not listed for removal.
+        elsewhere.retain(|(attempt, _)| with_data.contains(attempt));
+        catalog.copies = elsewhere.into_iter().map(|(_, copy)| copy).collect();
+
+        // Count the parts of each run that have a receipt, but whose data snapshot is gone.
+        let without_data = receipts.values().filter(|one| !with_data.contains(&attempt(one)));
+        let mut lost_parts: BTreeMap<_, usize> = BTreeMap::new();
+        for receipt in without_data {
+            let swarm = receipt.hostname.strip_prefix(HOST_PREFIX).unwrap_or_default();
+            let history = value(receipt, "history").unwrap_or_default();
+            *lost_parts.entry((swarm, history.to_owned())).or_default() += 1;
         }
 
         catalog.set_aside_incomplete_runs(&lost_parts);
@@ -197,6 +227,13 @@ impl Catalog {
     pub fn of_lineage<'c>(&'c self, swarms: &'c [String]) -> impl Iterator<Item = &'c Backup> {
         let own = || self.backups.iter().filter(|backup| !backup.is_foreign);
         swarms.iter().flat_map(move |swarm| own().filter(move |backup| backup.swarm == *swarm))
+    }
+
+    /// Returns the newest backup of each volume or host path and slot in a swarm's lineage.
+    pub fn newest_of_data<'c>(&'c self, swarms: &'c [String]) -> impl Iterator<Item = &'c Backup> {
+        let mut seen = BTreeSet::new();
+        let of_data = self.of_lineage(swarms).filter(|backup| backup.kind() != Kind::Swarm);
+        of_data.filter(move |backup| seen.insert((&backup.volume, backup.slot)))
     }
 
     /// All backups of the run that has made this one.
@@ -291,6 +328,22 @@ fn number<T: std::str::FromStr + Default>(snapshot: &Snapshot, key: &str) -> T {
     value(snapshot, key).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
+fn is_receipt(snapshot: &Snapshot) -> bool {
+    snapshot.worker_id.is_empty() && snapshot.tags.iter().any(|tag| tag == RECEIPT_TAG)
+}
+
+/// Whether the snapshot is in the repository that the receipt names, with the tags that the leader
+/// gave to the worker.
+fn confirms(receipt: &Snapshot, backup: &Backup) -> bool {
+    match value(receipt, "worker") {
+        Some(worker_id) => {
+            backup.worker_id == worker_id
+                && value(receipt, "digest") == Some(&digest_of_tags(backup))
+        }
+        None => backup.worker_id.is_empty(),
+    }
+}
+
 fn attempt(snapshot: &Snapshot) -> (&str, Option<&str>) {
     (&snapshot.hostname, value(snapshot, "attempt"))
 }
@@ -308,6 +361,7 @@ fn described(snapshot: &Snapshot) -> Option<Backup> {
             .decode_utf8_lossy()
             .into_owned(),
         slot: number(snapshot, "slot"),
+        worker_id: snapshot.worker_id.clone(),
         ..Default::default()
     })
 }
@@ -322,6 +376,7 @@ fn confirmed(backup: Backup, receipt: &Snapshot) -> Backup {
         shrunk_from_bytes: number(receipt, "shrunk-from"),
         parts: number(receipt, "parts"),
         is_partial: receipt.tags.iter().any(|tag| tag == PARTIAL_TAG),
+        is_incomplete: receipt.tags.iter().any(|tag| tag == INCOMPLETE_TAG),
         history: value(receipt, "history").map(history::parse).unwrap_or_default(),
         ..backup
     }

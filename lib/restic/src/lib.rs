@@ -1,5 +1,5 @@
 //! Runs stock restic, 0.14 or newer, as a child process. [`catalog`] tells which snapshots are
-//! backups.
+//! backups. Each worker has a repository of its own below the main one: see [`workers`].
 //!
 //! Secrets reach restic through its environment or private files, never through its arguments.
 //! Every future and stream is safe to drop: restic is then interrupted, and removes its lock.
@@ -23,10 +23,12 @@ mod sftp;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+pub mod workers;
 
 use std::{path::PathBuf, sync::Arc};
 
 use skep_proto::skep::ResticAccess;
+use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
 pub use self::{
@@ -44,12 +46,24 @@ pub struct Restic {
     cache: Option<PathBuf>,
     /// Has a token for each process that has not exited.
     processes: TaskTracker,
+    /// The key that encrypts the repository's data, once it was read.
+    master_key: Arc<OnceCell<String>>,
 }
 
 impl Restic {
     /// Creates a client without a cache, so every command downloads the metadata that it needs.
     pub fn new(access: ResticAccess) -> Restic {
-        Restic { access: Arc::new(access), cache: None, processes: TaskTracker::new() }
+        Restic {
+            access: Arc::new(access),
+            cache: None,
+            processes: TaskTracker::new(),
+            master_key: Arc::default(),
+        }
+    }
+
+    /// Returns the URL and the secrets with which it opens the repository.
+    pub fn access(&self) -> &ResticAccess {
+        &self.access
     }
 
     /// Lets restic keep encrypted metadata in this folder, which it creates.

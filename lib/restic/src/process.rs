@@ -56,6 +56,12 @@ impl Process {
         if let Some(folder) = &call.folder {
             command.current_dir(folder);
         }
+        if let Some(source) = &call.source {
+            command
+                .env("RESTIC_FROM_REPOSITORY", &source.url)
+                .env("RESTIC_FROM_PASSWORD", &source.password)
+                .env("RESTIC_FROM_KEY_HINT", &source.key_id);
+        }
         let name = call.host_name.clone().unwrap_or_else(|| restic.host_name());
         let mut child = host_name::spawn(&mut command, &name).map_err(|error| {
             let has_folder = call.folder.as_ref().is_none_or(|folder| folder.is_dir());

@@ -1,4 +1,4 @@
-//! Lists, forgets and checks snapshots, and saves and reads those of a single file.
+//! Lists, copies, forgets and checks snapshots, and saves and reads those of a single file.
 
 use bytes::Bytes;
 use futures::{
@@ -10,7 +10,7 @@ use skep_proto::skep::ResticProgress;
 use tokio::time::timeout;
 
 use crate::{
-    Progress, Restic,
+    Progress, Restic, ResticError,
     call::{Call, LONG_TIMEOUT, NO_TIMEOUT, Stdout, checked_id, parse, unexpected},
     catalog::TAG,
     error::Done,
@@ -33,6 +33,9 @@ pub struct Snapshot {
     pub hostname: String,
     /// The snapshot's tags, in the order in which they were given when it was saved.
     pub tags: Vec<String>,
+    /// The worker whose repository has it. Empty for the main repository.
+    #[serde(skip)]
+    pub worker_id: String,
 }
 
 #[derive(Deserialize)]
@@ -72,6 +75,25 @@ impl Restic {
             Process::start(&restic, &call).map(|process| stream::try_unfold(process, read_part))
         };
         stream::once(start).try_flatten().boxed()
+    }
+
+    /// Copies a snapshot from another repository on the same storage, unless this one has it.
+    /// Returns the ID of the copy. Takes no lock in the source.
+    pub async fn copy_from(&self, source: &Restic, snapshot_id: &str) -> Done<String> {
+        let original = source.snapshots().await?.into_iter().find(|one| one.id == snapshot_id);
+        let original = original.ok_or(ResticError::NoSnapshot)?;
+        let copy = Call {
+            source: Some(source.access.clone()),
+            stdout: Stdout::Ignore,
+            ..Call::new(&["copy", "--no-lock", checked_id(snapshot_id)?], NO_TIMEOUT)
+        };
+        self.run(&copy).await?;
+
+        // restic prints the new ID only as text. The tags of a backup are unique.
+        let is_copy =
+            |one: &Snapshot| one.hostname == original.hostname && one.tags == original.tags;
+        let copy = self.snapshots().await?.into_iter().find(is_copy);
+        Ok(copy.ok_or(ResticError::NoSnapshot)?.id)
     }
 
     /// Removes snapshots, and then all data that no snapshot needs. The order holds only between

@@ -135,11 +135,12 @@ pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
         .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
 }
 
-/// Clears the schedule and the failures of a status. Damage stays until a check has passed, and a
-/// failed drill until another drill has passed.
+/// Clears the schedule and the failures of a status. Damage stays until a check has passed, a failed
+/// drill until another drill has passed, and a failed backup until the data has a new one.
 pub fn unscheduled(status: BackupStatus) -> BackupStatus {
     let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
-    if status.is_damaged || status.failure() == BackupFailure::Unusable {
+    let is_of_data = status.kind() == Kind::Volumes;
+    if is_of_data || status.is_damaged || status.failure() == BackupFailure::Unusable {
         return status;
     }
     BackupStatus { error: String::new(), failures: 0, failure: 0, ..status }

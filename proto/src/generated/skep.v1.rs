@@ -3201,9 +3201,9 @@ pub struct ResticProgress {
     /// The last message of DUMP has it: what the dump lacks. Empty if it is whole.
     #[prost(string, tag = "8")]
     pub missing: ::prost::alloc::string::String,
-    /// For COPY_PAUSED: the volume or host path that is being read. After a failure, the one that has caused it.
+    /// The last message of a COPY_PAUSED that fails may have it: the volume or host path that is the cause.
     #[prost(string, tag = "9")]
-    pub current_name: ::prost::alloc::string::String,
+    pub failed_name: ::prost::alloc::string::String,
 }
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10354,9 +10354,9 @@ pub struct BackupStatus {
     /// For the mode pause: how long the last good run has paused the tasks.
     #[prost(uint64, tag = "23")]
     pub pause_millis: u64,
-    /// For the swarm's state: a digest of what a rebuild must not miss, when the last run became due.
+    /// For the swarm's state: a digest of the users' grants and credentials when the last run became due.
     #[prost(fixed64, tag = "26")]
-    pub essentials_digest: u64,
+    pub users_digest: u64,
     /// For a drill: the IDs of the backups whose last drill has failed, the newest last.
     #[prost(string, repeated, tag = "27")]
     pub failed_backup_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -10366,6 +10366,9 @@ pub struct BackupStatus {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// For the swarm's state: a digest of the saved data's names and problems when the last run became due.
+    #[prost(fixed64, tag = "29")]
+    pub data_digest: u64,
 }
 /// Nested message and enum types in `BackupStatus`.
 pub mod backup_status {
@@ -10694,7 +10697,7 @@ pub enum BackupFailure {
     AppendOnly = 2,
     /// In a drill, the service did not work on the backup.
     Unusable = 3,
-    /// The run has saved its other data, but not this. A retry would stop or pause tasks in vain.
+    /// The run has saved its other data, but not this. A retry would stop tasks again.
     LeftOut = 4,
     /// The dump is saved, but its login could not read all databases.
     Incomplete = 5,

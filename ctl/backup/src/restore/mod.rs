@@ -24,7 +24,6 @@ use skep_proto::{
     swarmkit::StoreSnapshot,
 };
 use skep_records::Typed as _;
-use skep_restic::Restic;
 use tonic::Request;
 
 use self::{
@@ -141,20 +140,16 @@ impl Restore {
             return data.map_or(Ok(()), |data| rehearsal::report(&mut session.output, &data));
         }
 
-        let restore = async {
-            let reply = session.connection.restore().restore_backup(request).await;
-            let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();
-            session.output.line(format!("Restored {}.", summary(&facts)))?;
-            warn_about_users(&session.connection).await;
-            let removed = match &mut old_machines {
-                Some(old_machines) => old_machines.remove(&mut session).await,
-                None => Ok(()),
-            };
-            Ok::<_, Failure>((restored.node_id, removed))
+        let reply = session.connection.restore().restore_backup(request).await;
+        let node_id = reply.map_err(Failure::call("restore the swarm"))?.into_inner().node_id;
+        session.output.line(format!("Restored {}.", summary(&facts)))?;
+        warn_about_users(&session.connection).await;
+        let removed = match &mut old_machines {
+            Some(old_machines) => old_machines.remove(&mut session).await,
+            None => Ok(()),
         };
-        let (restored, access) = futures::join!(restore, if_outdated(access, stored));
-        let (node_id, removed) = restored?;
-        update_repository(&session.connection, access).await;
+        let changed = access.filter(|access| !is_stored(access, stored.as_ref()));
+        update_repository(&session.connection, changed).await;
 
         let Some(old_machines) = old_machines else {
             return print_next_steps(&mut session, &facts, &node_id).await;
@@ -187,20 +182,11 @@ fn stored_repository(objects: &StoreSnapshot) -> Option<BackupRepository> {
     skep_records::decode(stored?).ok()
 }
 
-/// Returns the access unless the backup has it, with a key for nodes that still works. To store it
-/// takes seconds, because restic derives a key for each of the steps.
-async fn if_outdated(
-    access: Option<ResticAccess>,
-    stored: Option<BackupRepository>,
-) -> Option<ResticAccess> {
-    let access = access?;
-    let Some(BackupRepository { access: Some(old), node_access: Some(of_nodes), .. }) = stored
-    else {
-        return Some(access);
-    };
-    let is_same = old == ResticAccess { key_id: old.key_id.clone(), ..access.clone() };
-    let is_current = is_same && Restic::new(of_nodes).probe().await.is_ok();
-    (!is_current).then_some(access)
+/// Returns whether the backup has this access already. To store it takes seconds, because restic
+/// derives a key for each of the steps.
+fn is_stored(access: &ResticAccess, stored: Option<&BackupRepository>) -> bool {
+    let old = stored.and_then(|stored| stored.access.as_ref());
+    old.is_some_and(|old| *old == ResticAccess { key_id: old.key_id.clone(), ..access.clone() })
 }
 
 /// Gives the restored swarm the access that has just worked: the URL or the keys may have changed

@@ -21,7 +21,7 @@ use skep_proto::{
     swarmkit::{ServiceSpec, StoreSnapshot, service_spec::Mode},
 };
 use skep_records::{Typed, backups::slot_of, decode};
-use skep_restic::catalog::Catalog;
+use skep_restic::{catalog::Catalog, history::includes};
 
 use crate::volumes;
 
@@ -43,6 +43,8 @@ pub enum Found {
     /// The labels say that it needs no backup in the repository.
     Declined,
     Nothing,
+    /// The backup is newer than the state, and no service of the state has its data.
+    Unclaimed(Box<Backup>),
 }
 
 /// The result of the restore drills of a backup, at the time when the state was saved.
@@ -79,7 +81,8 @@ pub fn data(
     mut catalog: Catalog,
     state: &Backup,
 ) -> Result<Data, Failure> {
-    for writers in records::<BackupWriters>(objects)? {
+    let all_writers = records::<BackupWriters>(objects)?;
+    for writers in &all_writers {
         catalog.mark_diverged(&writers.swarm, &writers.own);
     }
     let lineage = records::<BackupLineage>(objects)?.pop().map(|lineage| lineage.swarms);
@@ -121,6 +124,21 @@ pub fn data(
             }
         }
     }
+
+    let claimed = BTreeSet::from_iter(data.values().filter_map(|found| match found {
+        Found::Backup(backup, _) => Some(backup.volume.clone()),
+        _ => None,
+    }));
+    let is_in_state = |backup: &Backup| {
+        let mut of_swarm = all_writers.iter().filter(|writers| writers.swarm == backup.swarm);
+        backup.history.is_empty() || of_swarm.any(|writers| includes(&writers.own, backup))
+    };
+    for backup in catalog.newest_of_data(&swarms) {
+        if !claimed.contains(&backup.volume) && !is_in_state(backup) {
+            let key = (backup.volume.clone(), backup.slot);
+            data.entry(key).or_insert_with(|| Found::Unclaimed(backup.clone().into()));
+        }
+    }
     Ok(data)
 }
 
@@ -156,7 +174,7 @@ pub fn has_accepted(objects: &StoreSnapshot, others: &[&Backup]) -> bool {
     let writers = records::<BackupWriters>(objects).unwrap_or_default();
     others.iter().all(|other| {
         let mut of_swarm = writers.iter().filter(|record| record.swarm == other.swarm);
-        of_swarm.any(|record| skep_restic::history::includes(&record.accepted, other))
+        of_swarm.any(|record| includes(&record.accepted, other))
     })
 }
 
@@ -167,8 +185,9 @@ fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
         .map_err(|error| Failure::Invalid(format!("cannot list the data of the backup: {error}")))
 }
 
-/// Prints the list. Fails if some data has no backup, a much smaller one, one whose run has left
-/// other data out, or one on which a drill has failed.
+/// Prints the list. Fails if some data has no backup, a much smaller or incomplete one, one whose run
+/// has left other data out, or one on which a drill has failed. Also fails if the state lacks the
+/// service of a newer backup.
 pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     if data.is_empty() {
         return Ok(());
@@ -177,10 +196,13 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     output.table(COLUMNS, data.iter().map(|(key, found)| row(key, found)))?;
     let is_gap = |found: &Found| match found {
         Found::Backup(backup, drilled) => {
-            backup.shrunk_from_bytes > 0 || backup.is_partial || *drilled == Drilled::Failed
+            backup.shrunk_from_bytes > 0
+                || backup.is_partial
+                || backup.is_incomplete
+                || *drilled == Drilled::Failed
         }
         Found::Declined => false,
-        Found::Nothing => true,
+        Found::Nothing | Found::Unclaimed(_) => true,
     };
     let gaps = data.iter().filter(|(_, found)| is_gap(found));
     let gaps = Vec::from_iter(gaps.map(|((name, slot), _)| name_with_slot(name, *slot)));
@@ -197,6 +219,8 @@ fn row((name, slot): &(String, u64), found: &Found) -> Value {
     let (backup, status) = match found {
         Found::Backup(backup, _) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
         Found::Backup(backup, _) if backup.is_partial => (Some(backup), "partial run"),
+        Found::Backup(backup, _) if backup.is_incomplete => (Some(backup), "incomplete dump"),
+        Found::Unclaimed(backup) => (Some(backup), "no service in the state"),
         Found::Backup(backup, _) => (Some(backup), backup.kind().word()),
         Found::Declined => (None, "declined"),
         Found::Nothing => (None, "no backup"),
@@ -211,7 +235,7 @@ fn row((name, slot): &(String, u64), found: &Found) -> Value {
             Found::Backup(_, Drilled::Never) => "never",
             Found::Backup(_, Drilled::Passed) => "passed",
             Found::Backup(_, Drilled::Failed) => "failed",
-            Found::Declined | Found::Nothing => "",
+            Found::Declined | Found::Nothing | Found::Unclaimed(_) => "",
         },
     })
 }

@@ -58,6 +58,7 @@ pub fn row(backup: &Backup) -> Value {
         "Service": backup.service_name,
         "Node": backup.hostname,
         "Swarm": backup.swarm,
+        "Worker": backup.worker_id,
         "Drill": if backup.is_proven { "passed" } else { "" },
         "Warning": warning(backup).unwrap_or_default(),
     })
@@ -77,6 +78,9 @@ pub fn age(seconds: i64) -> String {
 pub(super) fn warning(backup: &Backup) -> Option<String> {
     if backup.is_foreign {
         return Some("foreign: a copy of this swarm has made it".to_owned());
+    }
+    if backup.is_incomplete {
+        return Some("incomplete: the dump lacks a database".to_owned());
     }
     let good = backup.shrunk_from_bytes;
     (good > 0).then(|| format!("much smaller than the last good backup ({})", bytes(good)))

@@ -8,7 +8,7 @@ use prost::Message as _;
 use skep_objects::data_names;
 use skep_proto::skep::{
     DataMark, DrillCommand, DrillResult, FoundData, FoundPaths, NodeReport, ReportedVolume,
-    ResticProgress, VolumeCommand, VolumeFacts, VolumeReport, found_paths::State,
+    ResticAccess, ResticProgress, VolumeCommand, VolumeFacts, VolumeReport, found_paths::State,
     volume_command::Action,
 };
 use skep_restic::ResticError;
@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::{
     applications::{DUMPED_VOLUME, place},
-    storage::{Content, Storage},
+    storage::{Content, Storage, worker_of},
 };
 
 /// The behaviour of the dump command.
@@ -171,10 +171,15 @@ impl Machines {
         command: &VolumeCommand,
     ) -> Result<ResticProgress, Status> {
         let restic = command.restic.clone().unwrap_or_default();
+        let access = restic.access.unwrap_or_default();
+        // All machines are workers.
+        let is_own = command.action() == Action::Dump || worker_of(&access) == node;
+        assert!(is_own, "{node} has got the key of another repository");
         match command.action() {
             Action::Dump => self.dump(node, command)?,
             Action::Fetch => {
-                let content = self.storage.download(&restic.snapshot_id).map_err(failed)?;
+                let content =
+                    self.storage.download(&access, &restic.snapshot_id).map_err(failed)?;
                 self.disk(node).begin(command, content);
             }
             Action::Save => {
@@ -188,8 +193,10 @@ impl Machines {
                         .ok_or_else(|| Status::not_found("no data"))?,
                     _ => self.disk(node).transfer(command)?,
                 };
-                let snapshot_id =
-                    self.storage.add(&restic.host, &restic.tags, &name, content).map_err(failed)?;
+                let snapshot_id = self
+                    .storage
+                    .add(&access, &restic.host, &restic.tags, &name, content)
+                    .map_err(failed)?;
                 let (total_bytes, files) = (content.size_bytes(), 1);
                 return Ok(ResticProgress {
                     snapshot_id,
@@ -200,9 +207,10 @@ impl Machines {
             }
             Action::Drill => {
                 let order = restic.drill.unwrap_or_default();
-                let mut result = self.drill(&order)?;
+                let mut result = self.drill(&access, &order)?;
                 if !order.loaded_path.is_empty() && result.failure.is_empty() {
-                    let loaded = self.storage.download(&order.backups[0].id).map_err(failed)?;
+                    let loaded =
+                        self.storage.download(&access, &order.backups[0].id).map_err(failed)?;
                     self.disk(node).begin(command, loaded);
                     result.is_loaded = true;
                 }
@@ -236,10 +244,10 @@ impl Machines {
         Ok(())
     }
 
-    fn drill(&self, command: &DrillCommand) -> Result<DrillResult, Status> {
+    fn drill(&self, access: &ResticAccess, command: &DrillCommand) -> Result<DrillResult, Status> {
         let mut failure = String::new();
         for backup in &command.backups {
-            if self.storage.download(&backup.id).map_err(failed)?.is_broken {
+            if self.storage.download(access, &backup.id).map_err(failed)?.is_broken {
                 failure = format!("{} has no table", backup.volume);
             }
         }

@@ -52,6 +52,17 @@ pub struct Stored {
     pub is_damaged: bool,
 }
 
+/// Returns the worker whose repository this access opens, or an empty text for the main one.
+pub fn worker_of(access: &ResticAccess) -> &str {
+    &access.key_id
+}
+
+impl Stored {
+    fn is_opened_by(&self, access: &ResticAccess) -> bool {
+        self.snapshot.worker_id == worker_of(access)
+    }
+}
+
 #[derive(Default)]
 pub struct State {
     pub stored: Vec<Stored>,
@@ -90,6 +101,7 @@ impl Storage {
 
     pub fn add(
         &self,
+        access: &ResticAccess,
         host: &str,
         tags: &[String],
         data_of: &str,
@@ -101,14 +113,16 @@ impl Storage {
         }
         state.saved += 1;
         let id = format!("{:08x}", state.saved);
-        let snapshot = Snapshot { id: id.clone(), hostname: host.into(), tags: tags.to_vec() };
+        let (hostname, tags, worker_id) = (host.into(), tags.to_vec(), worker_of(access).into());
+        let snapshot = Snapshot { id: id.clone(), hostname, tags, worker_id };
         state.stored.push(Stored { snapshot, data_of: data_of.into(), content, is_damaged: false });
         Ok(id)
     }
 
-    pub fn download(&self, id: &str) -> Done<Content> {
+    pub fn download(&self, access: &ResticAccess, id: &str) -> Done<Content> {
         let mut state = self.open()?;
-        let stored = state.find(id).ok_or(ResticError::NoSnapshot)?;
+        let stored = state.find(id).filter(|stored| stored.is_opened_by(access));
+        let stored = stored.ok_or(ResticError::NoSnapshot)?;
         if !stored.is_damaged {
             return Ok(stored.content);
         }
@@ -126,14 +140,30 @@ impl State {
 #[tonic::async_trait]
 impl Repositories for Storage {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
-        Ok(Prepared { id: "id".into(), is_new: true, node_access: access.clone(), access })
+        Ok(Prepared { id: "id".into(), is_new: true, access, has_shared_key: false })
     }
 
-    async fn remove_node_keys(&self, _: ResticAccess, _: &str, _: &str) -> Done<()> {
+    async fn remove_shared_keys(&self, _: ResticAccess) -> Done<()> {
         Ok(())
     }
 
-    async fn snapshots(&self, _: ResticAccess) -> Done<Vec<Snapshot>> {
+    async fn of_worker(&self, main: ResticAccess, worker_id: &str) -> Done<ResticAccess> {
+        Ok(ResticAccess { key_id: worker_id.to_owned(), ..main })
+    }
+
+    async fn prepare_worker(&self, _: ResticAccess, _: &str) -> Done<bool> {
+        self.open().map(|_| false)
+    }
+
+    async fn copy(&self, from: ResticAccess, to: ResticAccess, id: &str) -> Done<String> {
+        sleep(Duration::from_millis(700)).await;
+        let content = self.download(&from, id)?;
+        let original = self.state().find(id).map(|it| (it.snapshot.clone(), it.data_of.clone()));
+        let (snapshot, data_of) = original.ok_or(ResticError::NoSnapshot)?;
+        self.add(&to, &snapshot.hostname, &snapshot.tags, &format!("a copy of {data_of}"), content)
+    }
+
+    async fn snapshots(&self, _: ResticAccess, _: &[String]) -> Done<Vec<Snapshot>> {
         let listed = self.open()?.stored.iter().map(|stored| stored.snapshot.clone()).collect();
         // Backups can end meanwhile.
         sleep(Duration::from_millis(300)).await;
@@ -142,39 +172,42 @@ impl Repositories for Storage {
 
     async fn save(
         &self,
-        _: ResticAccess,
+        access: ResticAccess,
         host: &str,
         tags: &[String],
         _: &str,
         _: Bytes,
     ) -> Done<String> {
         sleep(Duration::from_millis(300)).await;
-        self.add(host, tags, "", Content { line: self.line, ..Default::default() })
+        self.add(&access, host, tags, "", Content { line: self.line, ..Default::default() })
     }
 
-    fn read(&self, _: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
-        stream::iter([self.download(id).map(|_| Bytes::new())]).boxed()
+    fn read(&self, access: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
+        stream::iter([self.download(&access, id).map(|_| Bytes::new())]).boxed()
     }
 
     /// A leader can die after a part of it.
-    async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
+    async fn forget(&self, access: ResticAccess, ids: &[String]) -> Done<()> {
         for part in ids.chunks(ids.len().div_ceil(3).max(1)) {
-            self.open()?.stored.retain(|stored| !part.contains(&stored.snapshot.id));
+            self.open()?
+                .stored
+                .retain(|it| !part.contains(&it.snapshot.id) || !it.is_opened_by(&access));
             sleep(Duration::from_millis(500)).await;
         }
         Ok(())
     }
 
-    async fn check(&self, _: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
+    async fn check(&self, access: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
         let is_read = |id: &String| {
             let number = u32::from_str_radix(id, 16).unwrap_or(0);
             part.is_none_or(|(read, parts)| number % parts + 1 == read)
         };
         let state = self.open()?;
-        let ids = state.stored.iter().map(|stored| stored.snapshot.id.clone());
+        let opened = state.stored.iter().filter(|stored| stored.is_opened_by(&access));
+        let ids = opened.map(|stored| stored.snapshot.id.clone());
         let read = Vec::from_iter(ids.filter(is_read));
         drop(state);
-        read.iter().try_for_each(|id| self.download(id).map(drop))
+        read.iter().try_for_each(|id| self.download(&access, id).map(drop))
     }
 }
 

@@ -12,9 +12,11 @@ fn state(swarm: &str, created_at: i64) -> Backup {
 }
 
 fn saved(backup: &Backup) -> [Snapshot; 2] {
-    let snapshot = |id, tags| Snapshot { id, hostname: host(&backup.swarm), tags };
+    let snapshot =
+        |id, tags| Snapshot { id, hostname: host(&backup.swarm), tags, ..Default::default() };
+    let data = snapshot(backup.id.clone(), tags(backup, backup.number));
     [
-        snapshot(backup.id.clone(), tags(backup, backup.number)),
+        Snapshot { worker_id: backup.worker_id.clone(), ..data },
         snapshot(format!("receipt of {}", backup.id), receipt_tags(backup, backup.number)),
     ]
 }
@@ -25,6 +27,7 @@ fn the_stored_tags_stay_readable() {
         id: id.into(),
         hostname: "skep-c1".into(),
         tags: tags.split(' ').map(Into::into).collect(),
+        ..Default::default()
     };
     let snapshots = [
         snapshot("a", "skep attempt=7 kind=files run=7 volume=data slot=2"),
@@ -41,7 +44,7 @@ fn the_stored_tags_stay_readable() {
 #[test]
 fn a_snapshot_counts_only_with_a_receipt_of_its_swarm() {
     let ([data, _], [_, other_receipt]) = (saved(&state("c1", 5)), saved(&state("c2", 5)));
-    let foreign = Snapshot { id: "x".into(), hostname: "laptop".into(), tags: Vec::new() };
+    let foreign = Snapshot { id: "x".into(), hostname: "laptop".into(), ..Default::default() };
     let catalog = Catalog::new(&[data, other_receipt, foreign]);
     assert_eq!((catalog.backups.len(), catalog.unconfirmed.len()), (0, 1));
 }
@@ -127,7 +130,7 @@ fn a_run_counts_only_with_the_receipts_of_all_its_parts() {
     let part = |volume: &str, attempt| {
         let files = Backup { volume: volume.into(), parts: 2, number: 5, ..Default::default() };
         let backup = with_history(files, "a-1");
-        let snapshot = |id, tags| Snapshot { id, hostname: host("c1"), tags };
+        let snapshot = |id, tags| Snapshot { id, hostname: host("c1"), tags, ..Default::default() };
         [
             snapshot(format!("{attempt}"), tags(&backup, attempt)),
             snapshot(format!("receipt of {attempt}"), receipt_tags(&backup, attempt)),
@@ -163,4 +166,46 @@ fn a_swarm_that_has_saved_a_volume_after_its_restore_is_not_succeeded() {
     let catalog = catalog(&[state("c1", 2), state("c1-3", 4), volume]);
     assert_eq!(catalog.newest_states().len(), 2);
     assert_eq!(catalog.machines(&state("c1", 2)), ["n1"].into());
+}
+
+fn of_worker() -> Backup {
+    let (volume, worker_id) = ("cache".into(), "w1".into());
+    Backup { kind: Kind::Files.into(), volume, slot: 1, worker_id, ..state("c1", 5) }
+}
+
+#[test]
+fn the_stored_receipt_of_a_worker_stays_readable() {
+    let [data, receipt] = saved(&of_worker());
+    let tags = "skep receipt attempt=5 time=5 incomplete worker=w1 digest=e717c2e38126621b220be913315357e4";
+    let receipt = Snapshot { tags: tags.split(' ').map(Into::into).collect(), ..receipt };
+    let snapshots = [data, receipt];
+    assert_eq!(Catalog::new(&snapshots).backups, [Backup { is_incomplete: true, ..of_worker() }]);
+    assert_eq!(Vec::from_iter(worker_ids(&snapshots)), ["w1"]);
+}
+
+#[test]
+fn a_worker_cannot_pass_its_snapshot_off_as_other_data() {
+    let [data, receipt] = saved(&of_worker());
+    let [of_database, its_receipt] = saved(&Backup { volume: "db".into(), ..of_worker() });
+    let [of_state, _] = saved(&Backup { kind: Kind::Swarm.into(), ..of_worker() });
+    let in_repository = |snapshot, id: &str| Snapshot { worker_id: id.into(), ..snapshot };
+    for snapshots in [
+        [of_database.clone(), receipt.clone()],
+        [of_state, receipt.clone()],
+        [of_database, in_repository(its_receipt, "w1")],
+        [in_repository(data, "w2"), receipt],
+    ] {
+        assert_eq!(Catalog::new(&snapshots).backups, [], "{snapshots:?}");
+    }
+}
+
+#[test]
+fn a_copy_is_no_backup_and_is_spare_only_beside_its_original() {
+    let [data, receipt] = saved(&of_worker());
+    let copy = Snapshot { id: "copy".into(), worker_id: "w2".into(), ..data.clone() };
+    let catalog = Catalog::new(&[copy.clone(), data, receipt.clone()]);
+    assert_eq!((catalog.backups, &*catalog.copies[0].id), (vec![of_worker()], "copy"));
+
+    let catalog = Catalog::new(&[copy, receipt]);
+    assert!(catalog.copies.is_empty() && catalog.unconfirmed.is_empty());
 }

@@ -125,27 +125,22 @@ async fn only_the_named_snapshot_is_forgotten() {
 }
 
 #[tokio::test]
-async fn the_keys_of_operators_and_those_that_nodes_may_need_are_not_removed() {
-    // Another version of restic may have listed the stored IDs, with another length.
-    for (has_second_operator, digits) in [(false, 8), (false, 64), (true, 8), (true, 64)] {
-        let Some(repository) = Repository::new() else { return };
-        let key_id = repository.key_ids().remove(0);
-        let mut keys = Vec::from_iter((0..4).map(|_| repository.add_key("skep", "nodes")));
-        keys.sort();
-        let old = keys.remove(1);
-        if has_second_operator {
-            keys.push(repository.add_key("zoe", "laptop"));
-        } else {
-            keys.truncate(1);
-        }
-        keys.push(key_id.clone());
-        let access = ResticAccess { key_id, ..ResticAccess::clone(&repository.restic.access) };
-        Restic::new(access).remove_node_keys(&keys[0][..digits], &old[..digits]).await.unwrap();
-        let mut left = repository.key_ids();
-        left.sort();
-        keys.sort();
-        assert_eq!(left, keys);
-    }
+async fn only_the_keys_that_all_nodes_got_are_removed() {
+    let Some(repository) = Repository::new() else { return };
+    let key_id = repository.key_ids().remove(0);
+    let mut kept = [key_id.clone(), repository.add_key("zoe", "laptop")];
+    repository.add_key("skep", "nodes");
+    repository.add_key("skep", "nodes");
+    let restic = Restic::new(ResticAccess { key_id, ..repository.restic.access().clone() });
+    assert!(restic.prepare().await.unwrap().has_shared_key);
+
+    restic.remove_shared_keys().await.unwrap();
+
+    let mut left = repository.key_ids();
+    left.sort();
+    kept.sort();
+    assert_eq!(left, kept);
+    assert!(!restic.prepare().await.unwrap().has_shared_key);
 }
 
 #[tokio::test]
@@ -153,19 +148,24 @@ async fn a_key_that_could_not_be_removed_is_an_error() {
     let Some(repository) = Repository::new() else { return };
     let old = repository.add_key("skep", "nodes");
     // restic does not remove the key with which it has opened the repository.
-    let access =
-        ResticAccess { key_id: old.clone(), ..ResticAccess::clone(&repository.restic.access) };
-    let error = Restic::new(access).remove_node_keys("", &old).await.unwrap_err();
+    let access = ResticAccess { key_id: old, ..repository.restic.access().clone() };
+    let error = Restic::new(access).remove_shared_keys().await.unwrap_err();
     assert!(error.to_string().contains("refusing to remove"), "{error}");
 }
 
 #[tokio::test]
-async fn the_nodes_get_neither_the_password_nor_the_key_of_the_operator() {
+async fn no_repository_of_a_worker_is_made_on_a_share_that_is_not_mounted() {
     let Some(repository) = Repository::new() else { return };
-    let prepared = repository.restic.prepare().await.unwrap();
-    assert!(!prepared.node_access.password.contains(&prepared.access.password));
-    let again = repository.restic.prepare().await.unwrap();
-    assert_ne!(again.node_access.key_id, again.access.key_id);
+    repository.restic.of_worker("a").await.unwrap();
+    fs::remove_dir_all(repository.root.path()).unwrap();
+    assert_eq!(repository.restic.prepare_worker("a").await, Err(ResticError::NoRepository));
+    assert!(!repository.root.path().exists());
+}
+
+#[tokio::test]
+async fn the_id_of_a_worker_cannot_name_another_folder() {
+    let Some(repository) = Repository::new() else { return };
+    assert!(repository.restic.of_worker("a/../b").await.is_err());
 }
 
 #[tokio::test]

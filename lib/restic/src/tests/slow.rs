@@ -51,9 +51,8 @@ async fn a_repository_is_prepared_once_and_keeps_a_file_until_it_is_forgotten() 
     let Some((root, first)) = repository().await else { return };
     let restic = Restic::new(first.access.clone());
     let again = restic.prepare().await.unwrap();
-    assert!(first.is_new && !again.is_new && first.node_access == again.node_access);
-    assert_ne!(first.access.key_id, first.node_access.key_id);
-    assert_eq!(entries(&root.path().join("repository/keys")).len(), 2);
+    assert!(first.is_new && !again.is_new && first.access == again.access);
+    assert_eq!(entries(&root.path().join("repository/keys")).len(), 1);
     let wrong = Restic::new(ResticAccess { password: "wrong".into(), ..first.access });
     assert_eq!(wrong.prepare().await.unwrap_err(), ResticError::WrongPassword);
 
@@ -69,25 +68,47 @@ async fn a_repository_is_prepared_once_and_keeps_a_file_until_it_is_forgotten() 
 }
 
 #[tokio::test]
-async fn a_new_password_ends_the_key_of_the_nodes() {
-    let Some((_root, old)) = repository().await else { return };
+async fn each_worker_opens_only_its_repository_and_a_new_main_password_opens_all() {
+    let Some((root, prepared)) = repository().await else { return };
+    let main = Restic::new(prepared.access.clone());
+    for (id, is_new) in [("a", true), ("b", true), ("a", false)] {
+        assert_eq!(main.prepare_worker(id).await, Ok(is_new));
+    }
+    let (a, b) = (main.of_worker("a").await.unwrap(), main.of_worker("b").await.unwrap());
+    for other in [&main, &b] {
+        let access = ResticAccess { url: other.access().url.clone(), ..a.access().clone() };
+        assert_eq!(Restic::new(access).probe().await, Err(ResticError::WrongPassword));
+    }
+
+    // A copy gives the other worker one snapshot, and is made once.
+    let save = async |text: &str| {
+        let tags = [TAG.to_owned(), text.to_owned()];
+        a.save_bytes("host", &tags, "file", text.to_owned().into()).await.unwrap()
+    };
+    let (_, id) = (save("kept").await, save("moved").await);
+    let copy = b.copy_from(&a, &id).await.unwrap();
+    assert_eq!(b.copy_from(&a, &id).await.unwrap(), copy);
+    assert_eq!(b.read(&copy, "file").try_collect::<Vec<_>>().await.unwrap().concat(), b"moved");
+
     let change = crate::call::Call::new(&["key", "passwd"], Duration::from_secs(120));
-    let input = "another".to_owned().into();
-    Restic::new(old.access.clone()).run(&crate::call::Call { input, ..change }).await.unwrap();
-    let access = ResticAccess { password: "another".into(), key_id: String::new(), ..old.access };
-    let new = Restic::new(access).prepare().await.unwrap();
-    let old_nodes = Restic::new(old.node_access.clone());
-    assert_eq!(old_nodes.probe().await, Ok(()));
-    let (current_id, old_id) = (&new.node_access.key_id, &old.node_access.key_id);
-    Restic::new(new.access).remove_node_keys(current_id, old_id).await.unwrap();
-    assert_eq!(old_nodes.probe().await, Err(ResticError::WrongPassword));
-    assert_eq!(Restic::new(new.node_access).probe().await, Ok(()));
+    main.run(&crate::call::Call { input: "another".into(), ..change }).await.unwrap();
+    let main = Restic::new(ResticAccess { password: "another".into(), ..prepared.access });
+    let listed = async || {
+        let snapshots = main.all_snapshots(&["a", "b", "gone"].map(Into::into)).await.unwrap();
+        Vec::from_iter(snapshots.into_iter().map(|snapshot| snapshot.worker_id))
+    };
+    assert_eq!(listed().await, ["a", "a", "b"]);
+
+    // A worker's repository that no longer opens does not hide the others.
+    fs::remove_file(&entries(&root.path().join("repository/worker-a/keys"))[0]).unwrap();
+    assert_eq!(listed().await, ["b"]);
+    assert!(matches!(main.prepare_worker("a").await, Err(ResticError::Damaged(_))));
 }
 
 #[tokio::test]
 async fn a_folder_comes_back_unless_the_repository_is_damaged() {
     let Some((root, prepared)) = repository().await else { return };
-    let restic = Restic::new(prepared.node_access).with_cache(root.path().join("cache"));
+    let restic = Restic::new(prepared.access).with_cache(root.path().join("cache"));
     let [original, copy, other] = ["a/_data", "b/_data", "c/other"].map(|it| root.path().join(it));
     for folder in [&original.join("empty"), &copy, &other] {
         fs::create_dir_all(folder).unwrap();

@@ -38,8 +38,8 @@ pub enum Cause {
     OtherRun,
     /// A repair of the repository has removed one of their backups.
     Lost,
-    /// The node had no room for their copy.
-    Oversized,
+    /// The run could not save them.
+    LeftOut,
 }
 
 impl Mix {
@@ -47,12 +47,12 @@ impl Mix {
     /// option to add to `skep volume restore`.
     pub fn refusal(&self, name: &str) -> String {
         let saved = match self.cause {
-            Cause::Oversized => "without",
+            Cause::LeftOut => "without",
             _ => "at the same moment as",
         };
         let advice = match self.cause {
             Cause::NotNamed => "add --together to restore them too, or --mix",
-            Cause::OtherRun | Cause::Oversized => "choose a run of all with --id, or add --mix",
+            Cause::OtherRun | Cause::LeftOut => "choose a run of all with --id, or add --mix",
             Cause::Lost => {
                 "their backup of that time is gone, so choose another with --id, or add --mix"
             }
@@ -148,7 +148,7 @@ impl Choice {
         let cause = if has_lost_part(&self.catalog, backup) {
             Cause::Lost
         } else if backup.is_partial {
-            Cause::Oversized
+            Cause::LeftOut
         } else if chosen.iter().any(|volume| left_out.contains(&volume.name)) {
             Cause::OtherRun
         } else {
@@ -156,7 +156,7 @@ impl Choice {
         };
         // The catalog does not list the parts that a run lacks, so their names come from what is
         // backed up now.
-        if matches!(cause, Cause::Lost | Cause::Oversized)
+        if matches!(cause, Cause::Lost | Cause::LeftOut)
             && let Some(source) = self.source(&backup.volume, backup.slot)
         {
             for volume in source.files() {

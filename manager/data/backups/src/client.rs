@@ -1,9 +1,10 @@
 //! The interfaces through which backups reach everything outside the store.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use skep_proto::skep::ResticAccess;
 use skep_restic::{Prepared, Restic, ResticError, Snapshot};
 use skep_volumes::VolumeError;
@@ -15,10 +16,16 @@ type Done<T> = Result<T, ResticError>;
 pub trait Repositories: Send + Sync {
     /// See [`Restic::prepare`].
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared>;
-    /// See [`Restic::remove_node_keys`].
-    async fn remove_node_keys(&self, access: ResticAccess, current: &str, old: &str) -> Done<()>;
-    /// See [`Restic::snapshots`].
-    async fn snapshots(&self, access: ResticAccess) -> Done<Vec<Snapshot>>;
+    /// See [`Restic::remove_shared_keys`].
+    async fn remove_shared_keys(&self, access: ResticAccess) -> Done<()>;
+    /// See [`Restic::of_worker`].
+    async fn of_worker(&self, main: ResticAccess, worker_id: &str) -> Done<ResticAccess>;
+    /// See [`Restic::prepare_worker`].
+    async fn prepare_worker(&self, main: ResticAccess, worker_id: &str) -> Done<bool>;
+    /// See [`Restic::all_snapshots`].
+    async fn snapshots(&self, main: ResticAccess, worker_ids: &[String]) -> Done<Vec<Snapshot>>;
+    /// See [`Restic::copy_from`].
+    async fn copy(&self, from: ResticAccess, to: ResticAccess, id: &str) -> Done<String>;
     /// See [`Restic::save_bytes`].
     async fn save(
         &self,
@@ -48,13 +55,27 @@ pub trait SwarmState: Send + Sync {
 
 /// The program `restic` of this machine.
 pub struct StockRestic {
-    /// The folder for restic's cache.
-    pub cache_folder: PathBuf,
+    cache_folder: PathBuf,
+    /// The last client of a main repository. It remembers the key for the passwords of workers.
+    main: Mutex<Option<Restic>>,
+    /// A lock for each worker. Two `restic init` at once would leave keys that do not fit.
+    initializations: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl StockRestic {
+    /// Creates a client that keeps restic's cache in this folder.
+    pub fn new(cache_folder: PathBuf) -> StockRestic {
+        StockRestic { cache_folder, main: Mutex::default(), initializations: Mutex::default() }
+    }
+
     fn open(&self, access: ResticAccess) -> Restic {
         Restic::new(access).with_cache(self.cache_folder.clone())
+    }
+
+    fn open_main(&self, access: ResticAccess) -> Restic {
+        let mut main = self.main.lock();
+        main.take_if(|main| *main.access() != access);
+        main.get_or_insert_with(|| self.open(access)).clone()
     }
 }
 
@@ -64,12 +85,26 @@ impl Repositories for StockRestic {
         self.open(access).prepare().await
     }
 
-    async fn remove_node_keys(&self, access: ResticAccess, current: &str, old: &str) -> Done<()> {
-        self.open(access).remove_node_keys(current, old).await
+    async fn remove_shared_keys(&self, access: ResticAccess) -> Done<()> {
+        self.open(access).remove_shared_keys().await
     }
 
-    async fn snapshots(&self, access: ResticAccess) -> Done<Vec<Snapshot>> {
-        self.open(access).snapshots().await
+    async fn of_worker(&self, main: ResticAccess, worker_id: &str) -> Done<ResticAccess> {
+        Ok(self.open_main(main).of_worker(worker_id).await?.access().clone())
+    }
+
+    async fn prepare_worker(&self, main: ResticAccess, worker_id: &str) -> Done<bool> {
+        let lock = self.initializations.lock().entry(worker_id.to_owned()).or_default().clone();
+        let _guard = lock.lock().await;
+        self.open_main(main).prepare_worker(worker_id).await
+    }
+
+    async fn snapshots(&self, main: ResticAccess, worker_ids: &[String]) -> Done<Vec<Snapshot>> {
+        self.open_main(main).all_snapshots(worker_ids).await
+    }
+
+    async fn copy(&self, from: ResticAccess, to: ResticAccess, id: &str) -> Done<String> {
+        self.open(to).copy_from(&self.open(from), id).await
     }
 
     async fn save(

@@ -8,7 +8,7 @@ use skep_objects::{
     volumes::{mounts_any, of_task},
 };
 use skep_proto::{
-    skep::{BackupRun, ResticCommand, volume_command::Action},
+    skep::{BackupRun, ResticCommand, VolumeCommand, volume_command::Action},
     swarmkit::{Task, task_status::RuntimeStatus},
 };
 use skep_store::Tables;
@@ -27,7 +27,11 @@ impl Runner {
     /// Puts the output of the command into a temporary volume.
     pub(crate) async fn dump(&mut self) -> Result<()> {
         let Target { command, stays_in_stack } = self.dump_target()?;
-        let dump = self.command(Action::Dump, &self.run.names().swap_remove(0), command).await?;
+        let (name, transfer_id) = (&self.run.volumes[0].name, self.run.transfer_id);
+        let dump = VolumeCommand {
+            restic: Some(command),
+            ..VolumeCommand::new(Action::Dump, name, transfer_id)
+        };
         let dumped = match self.transfer(dump).await {
             Err(error) if stays_in_stack => return Err(self.for_deployers(error)),
             result => result?,

@@ -22,12 +22,13 @@ use skep_volumes::Result;
 
 use crate::{retention, sources, stored_repository, swarm_name};
 
-/// The backups that a cleanup removes. Includes only those that this swarm made under its current
-/// name.
+/// What a cleanup removes. It has only backups that this swarm made under its current name.
 pub struct Obsolete<'c> {
     pub expired: Vec<&'c Backup>,
     /// The snapshots of failed runs that a complete run has followed.
     pub incomplete: Vec<&'c Backup>,
+    /// The copies that restores and drills have left. Their originals may be of any swarm.
+    pub copies: Vec<&'c Backup>,
 }
 
 /// The expiry rule for the backups of one volume and slot.
@@ -72,7 +73,13 @@ pub fn obsolete<'c>(tables: &Tables, catalog: &'c Catalog, now: i64) -> Result<O
             incomplete.push(snapshot);
         }
     }
-    Ok(Obsolete { expired, incomplete })
+
+    // Another swarm may be restoring from a copy in the repository of its worker.
+    let worker_ids = BTreeSet::from_iter(stored_repository(tables)?.worker_ids);
+    let is_here =
+        |copy: &&Backup| copy.worker_id.is_empty() || worker_ids.contains(&copy.worker_id);
+    let copies = catalog.copies.iter().filter(is_here).collect();
+    Ok(Obsolete { expired, incomplete, copies })
 }
 
 /// Takes the backups out of `expired` whose run is still needed. The volumes of a run are restored

@@ -5,12 +5,12 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use skep_restic::{Prepared, ResticError, Snapshot};
+use skep_restic::{Prepared, ResticError, Snapshot, catalog};
 
 use skep_proto::skep::ResticAccess;
 use skep_volumes::{
     Result,
-    testing::{FakeRepository, pass},
+    testing::{FakeRepository, of_worker, pass, worker_of},
 };
 
 use crate::{Repositories, SwarmState};
@@ -27,20 +27,38 @@ impl Repositories for FakeRepository {
     async fn prepare(&self, access: ResticAccess) -> Done<Prepared> {
         // Other requests can run meanwhile.
         tokio::task::yield_now().await;
-        let key_id = format!("nodes under {}", access.password);
-        let node_access = ResticAccess { password: "of nodes".into(), key_id, ..access.clone() };
-        let is_new = self.open()?.snapshots.is_empty();
-        Ok(Prepared { id: access.url.clone(), is_new, access, node_access })
+        let content = self.open()?;
+        let (is_new, has_shared_key) = (content.snapshots.is_empty(), content.has_shared_key);
+        Ok(Prepared { id: access.url.clone(), is_new, access, has_shared_key })
     }
 
-    async fn remove_node_keys(&self, _: ResticAccess, current: &str, old: &str) -> Done<()> {
+    async fn remove_shared_keys(&self, _: ResticAccess) -> Done<()> {
         call(self, "remove keys")?;
-        self.open()?.removed_keys.extend((old != current).then(|| old.to_owned()));
+        self.open()?.has_shared_key = false;
         Ok(())
     }
 
-    async fn snapshots(&self, _: ResticAccess) -> Done<Vec<Snapshot>> {
-        Ok(self.open()?.snapshots.iter().map(|(snapshot, _)| snapshot.clone()).collect())
+    async fn of_worker(&self, main: ResticAccess, worker_id: &str) -> Done<ResticAccess> {
+        Ok(of_worker(main, worker_id))
+    }
+
+    async fn prepare_worker(&self, _: ResticAccess, worker_id: &str) -> Done<bool> {
+        Ok(self.open()?.worker_ids.insert(worker_id.to_owned()))
+    }
+
+    async fn snapshots(&self, _: ResticAccess, worker_ids: &[String]) -> Done<Vec<Snapshot>> {
+        let mut all = Vec::from_iter(self.open()?.snapshots.iter().map(|(one, _)| one.clone()));
+        let mut listed = catalog::worker_ids(&all);
+        listed.extend(worker_ids.iter().cloned().chain([String::new()]));
+        all.retain(|snapshot| listed.contains(&snapshot.worker_id));
+        Ok(all)
+    }
+
+    async fn copy(&self, from: ResticAccess, to: ResticAccess, id: &str) -> Done<String> {
+        call(self, "copy")?;
+        let mut content = self.open()?;
+        let (original, writes) = content.find(&from, id).ok_or(ResticError::NoSnapshot)?;
+        Ok(content.add_to(worker_of(&to), &original.hostname, &original.tags, writes))
     }
 
     async fn save(
@@ -56,21 +74,24 @@ impl Repositories for FakeRepository {
         Ok(self.open()?.add(host, tags, 0))
     }
 
-    fn read(&self, _: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
+    fn read(&self, access: ResticAccess, id: &str, _: &str) -> BoxStream<'static, Done<Bytes>> {
         // Only the snapshots of volumes have writes.
-        let is_state = self.content().writes(id) == Some(0);
+        let is_state = self.content().find(&access, id).unwrap().1 == 0;
         stream::iter([self.open().map(|_| if is_state { "state" } else { "files" }.into())]).boxed()
     }
 
-    async fn forget(&self, _: ResticAccess, ids: &[String]) -> Done<()> {
+    async fn forget(&self, access: ResticAccess, ids: &[String]) -> Done<()> {
         call(self, "forget")?;
-        self.open()?.snapshots.retain(|(snapshot, _)| !ids.contains(&snapshot.id));
+        let is_meant =
+            |one: &Snapshot| ids.contains(&one.id) && one.worker_id == worker_of(&access);
+        self.open()?.snapshots.retain(|(snapshot, _)| !is_meant(snapshot));
         Ok(())
     }
 
-    async fn check(&self, _: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
+    async fn check(&self, access: ResticAccess, part: Option<(u32, u32)>) -> Done<()> {
         pass(30).await;
-        match self.open()?.damaged_part {
+        let content = self.open()?;
+        match content.damaged_part.filter(|_| content.damaged_worker_id == worker_of(&access)) {
             Some(damaged) if part.is_none_or(|(read, _)| read == damaged) => {
                 Err(ResticError::Damaged("a pack".into()))
             }

@@ -1,10 +1,10 @@
-//! Which nodes have had the keys of the repository, and the end of keys that were replaced.
+//! Which nodes have had the keys of the storage.
 
 use std::collections::BTreeSet;
 
 use skep_objects::node::machines;
 use skep_proto::{
-    pairing::{is_managers_engine, partner_id},
+    pairing::{has_managers_state, partner_id},
     skep::{BackupRepository, KeyHolders, ResticAccess},
     swarmkit::{Node, NodeRole},
 };
@@ -12,55 +12,25 @@ use skep_records::save;
 use skep_store::{By, Tables, Tx};
 use skep_volumes::{Result, VolumeError};
 
-use crate::{Backups, stored_repository, swarm_name};
+use crate::{Backups, stored_repository};
 
 impl Backups {
-    /// Returns the repository credentials to send to a node, after recording the node as a key
-    /// holder.
-    pub(crate) async fn access_for_node(&self, node_id: &str) -> Result<ResticAccess> {
-        let repository = self.record_holders(&[node_id.to_owned()]).await?;
-        let lock_owner = swarm_name(&self.volumes.store.view())?;
-        Ok(ResticAccess { lock_owner, ..repository.node_access.unwrap_or_default() })
-    }
-
     /// Records the managers, whose state has the keys. They stay recorded after a demotion.
     pub(crate) async fn record_managers(&self) -> Result<()> {
         let node_ids = manager_ids(&self.volumes.store.view());
-        self.record_holders(&node_ids).await.map(drop)
+        self.record_holders(&node_ids).await
     }
 
-    async fn record_holders(&self, node_ids: &[String]) -> Result<BackupRepository> {
-        let mut repository = self.repository()?;
-        if !add_holders(&mut repository, node_ids) {
-            return Ok(repository);
+    pub(crate) async fn record_holders(&self, node_ids: &[String]) -> Result<()> {
+        if !add_holders(&mut self.repository()?, node_ids) {
+            return Ok(());
         }
         let record = |tx: &mut Tx| {
             let mut repository = stored_repository(tx)?;
             add_holders(&mut repository, node_ids);
-            save(tx, &repository)?;
-            Ok::<_, VolumeError>(repository)
+            Ok::<_, VolumeError>(save(tx, &repository)?)
         };
         Ok(self.volumes.store.update(record).await?)
-    }
-
-    /// Removes the keys that nodes had under earlier passwords. Returns a warning if it cannot.
-    pub(crate) async fn remove_old_keys(
-        &self,
-        old: Option<BackupRepository>,
-        new: &BackupRepository,
-    ) -> Option<String> {
-        let key_id = |access: &Option<ResticAccess>| Some(access.as_ref()?.key_id.clone());
-        let old_id = old.filter(|old| old.id == new.id).and_then(|old| key_id(&old.node_access))?;
-        let access = new.access.clone()?;
-        let current_id = key_id(&new.node_access)?;
-        let error = self.repositories.remove_node_keys(access, &current_id, &old_id).await.err()?;
-        // Older versions of restic list only 8 digits.
-        let is_current = old_id.starts_with(&current_id) || current_id.starts_with(&old_id);
-        let command = if is_current { "list".to_owned() } else { format!("remove {old_id}") };
-        Some(format!(
-            "an earlier key of the nodes may still open the repository ({error}); when no backup \
-             runs, run 'restic key {command}'"
-        ))
     }
 }
 
@@ -81,7 +51,7 @@ fn manager_ids(tables: &Tables) -> Vec<String> {
 
 /// Returns the machines that run a manager, and therefore have the repository's keys anyway.
 pub fn machines_of_managers(tables: &Tables) -> impl Iterator<Item = &Node> {
-    machines(tables).filter(|node| node.role() == NodeRole::Manager || is_managers_engine(node))
+    machines(tables).filter(|node| has_managers_state(node))
 }
 
 /// Returns the key holders of a repository that replaces `old`. Earlier holders count until both

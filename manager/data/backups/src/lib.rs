@@ -5,7 +5,8 @@
 //! to its end: `save`, `restore`, `drill` or `maintenance`. A run never stops a task itself. It
 //! uses a snapshot or an import for that, which every leader ends safely. `survey` keeps the
 //! statuses in step with the repository, and [`local_data`] lists what has no backups. `rights`
-//! limits the requests of users, and `keys` knows which nodes have had the keys of the repository.
+//! limits the requests of users, and `keys` knows which nodes have had the keys of the storage.
+//! Each worker gets only one of the `worker_repositories`.
 //!
 //! [`state`] takes the swarm's state, for the repository and for backup files.
 
@@ -22,10 +23,11 @@ mod expiry;
 #[cfg(any(test, feature = "testing"))]
 mod fake_repository;
 mod keys;
+mod kills;
+mod left_out;
 mod load;
 pub mod local_data;
 mod maintenance;
-mod oversized;
 mod queue;
 mod repository;
 mod restore;
@@ -41,7 +43,9 @@ pub mod state;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod unclaimed;
 mod worker;
+mod worker_repositories;
 mod writers;
 
 use std::sync::Arc;

@@ -103,7 +103,8 @@ fn by_hand(dump: &Backup, why: &str) -> VolumeError {
 }
 
 impl Runner {
-    /// Gives the run's transfer for the volume `name` the data of the loaded dump.
+    /// Gives the run's transfer for the volume `name` the data of the loaded dump. The node
+    /// must be allowed to open the dump's repository.
     pub(crate) async fn load(&mut self, name: &str, dump: &Backup) -> Result<()> {
         let mut command = command(&self.store().view(), dump, &self.run.command)?;
         command.may_be_incomplete = self.run.may_be_incomplete;
@@ -111,7 +112,7 @@ impl Runner {
         let image = command.container.as_ref().map(|it| it.image.clone()).unwrap_or_default();
 
         let part = ResticCommand { drill: Some(command), ..Default::default() };
-        let command = self.command(Action::Drill, name, part).await?;
+        let command = self.command(Action::Drill, name, &dump.worker_id, part).await?;
         let mut result = self.transfer(command).await?.drill.unwrap_or_default();
         for text in result.warnings.iter_mut().chain([&mut result.failure]) {
             container::hide_secrets(text, &files);

@@ -8,13 +8,15 @@
 //! A cleanup:
 //! 1. fails if there is damage, if that is unknown, or if a copy of the swarm makes backups too;
 //! 2. chooses the expired runs of this swarm, and the snapshots of failed runs;
-//! 3. removes them, the receipts first.
+//! 3. removes them, the receipts first, and the copies that restores have left.
+//!
+//! Both include the repositories of the workers.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::TryStreamExt as _;
 use skep_proto::skep::{
-    BackupRun, BackupStatus, backup,
+    Backup, BackupRun, BackupStatus, backup,
     backup_run::{Kind, Phase},
 };
 use skep_records::{
@@ -23,7 +25,7 @@ use skep_records::{
 };
 use skep_restic::{
     ResticError,
-    catalog::{Catalog, SWARM_FILE, host},
+    catalog::{Catalog, SWARM_FILE, host, worker_ids},
 };
 use skep_store::{Store, Tables, Tx};
 use skep_volumes::{Result, VolumeError, refuse};
@@ -50,7 +52,7 @@ impl Runner {
         // A part without the damage must not end the finding.
         let reads_all = self.run.read_all || status.is_damaged;
         let part = (!reads_all).then_some((status.checks % PARTS + 1, PARTS));
-        let checked = self.backups.repositories.check(self.backups.access()?, part).await;
+        let checked = self.check_all_repositories(part).await?;
         if matches!(checked, Ok(()) | Err(ResticError::Damaged(_))) {
             self.write(|tx, _| {
                 let mut status = check_status(tx)?;
@@ -75,6 +77,18 @@ impl Runner {
         let read =
             part.map_or("all data".into(), |(part, of)| format!("part {part} of {of} of the data"));
         self.set(|run| run.message = format!("read {read}, and found no damage")).await
+    }
+
+    async fn check_all_repositories(
+        &self,
+        part: Option<(u32, u32)>,
+    ) -> Result<std::result::Result<(), ResticError>> {
+        let (repositories, main) = (&self.backups.repositories, self.backups.access()?);
+        if let Err(error) = repositories.check(main.clone(), part).await {
+            return Ok(Err(error));
+        }
+        let ids = Vec::from_iter(worker_ids(&repositories.snapshots(main, &[]).await?));
+        self.backups.in_each_repository(ids, |_, access| repositories.check(access, part)).await
     }
 
     async fn open_newest_state(&self, catalog: &Catalog) -> Result<()> {
@@ -113,20 +127,34 @@ impl Runner {
                  see 'skep doctor'",
             );
         }
-        let Obsolete { expired, incomplete } = obsolete(&view, &catalog, self.backups.now())?;
+        let Obsolete { expired, incomplete, copies } =
+            obsolete(&view, &catalog, self.backups.now())?;
         let removed = || expired.iter().chain(&incomplete);
         // Without its receipt, a snapshot that an interruption leaves is removed the next time.
-        let receipts = removed().filter_map(|backup| catalog.receipt(backup));
-        let data = removed().map(|backup| backup.id.as_str());
-        let mut ids = Vec::from_iter(receipts.chain(data).map(str::to_owned));
-        ids.extend(skep_images::backup::obsolete(
-            &view,
-            &snapshots,
-            &host(&swarm_name(&view)?),
-            &ids,
-        ));
+        let mut in_main =
+            Vec::from_iter(removed().filter_map(|it| catalog.receipt(it)).map(str::to_owned));
+        let mut in_workers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for Backup { id, worker_id, .. } in removed().chain(&copies) {
+            if worker_id.is_empty() {
+                in_main.push(id.clone());
+            } else {
+                in_workers.entry(worker_id.clone()).or_default().push(id.clone());
+            }
+        }
+        let mut of_main = snapshots.clone();
+        of_main.retain(|snapshot| snapshot.worker_id.is_empty());
+        let host = host(&swarm_name(&view)?);
+        in_main.extend(skep_images::backup::obsolete(&view, &of_main, &host, &in_main));
         drop(view);
-        self.backups.repositories.forget(self.backups.access()?, &ids).await?;
+
+        let repositories = &self.backups.repositories;
+        repositories.forget(self.backups.access()?, &in_main).await?;
+        let in_workers = &in_workers;
+        let forget =
+            |id: String, access| async move { repositories.forget(access, &in_workers[&id]).await };
+        self.backups.in_each_repository(in_workers.keys().cloned().collect(), forget).await??;
+        self.backups.forget_empty_repositories(&snapshots).await?;
+
         let message =
             format!("removed backups: {} expired, {} incomplete", expired.len(), incomplete.len());
         self.set(|run| run.message = message).await

@@ -26,7 +26,7 @@ use skep_records::{
     delete, delete_damaged, save,
 };
 use skep_restic::{
-    Snapshot,
+    ResticError, Snapshot,
     catalog::{self, Catalog, DUMP_FILE, SWARM_FILE},
     shown_url, validate,
 };
@@ -59,6 +59,7 @@ impl Backups {
         let store = &self.volumes.store;
         let lock_owner = swarm_name(&store.view())?;
         let before = replaced(&store.view(), request.replace)?;
+        let keeps_access = request.access.is_none();
         let access = match request.access {
             None if request.replace => ResticAccess { key_id: String::new(), ..self.access()? },
             given => given.unwrap_or_default(),
@@ -68,31 +69,45 @@ impl Backups {
         let old = before.as_ref().and_then(|before| before.settings.clone());
         let settings = merged(request.settings.unwrap_or_default(), old.unwrap_or_default())?;
         let mut prepared = self.repositories.prepare(access).await?;
-        for access in [&mut prepared.access, &mut prepared.node_access] {
-            access.lock_owner.clear();
+
+        // A rebuild stores the URL and the password again. It may be a test beside the original
+        // swarm, which may still need the shared key.
+        let old_access = before.as_ref().and_then(|before| before.access.as_ref());
+        let has_new_password =
+            old_access.is_some_and(|old| old.password != prepared.access.password);
+        let mut warnings = Vec::new();
+        if prepared.has_shared_key && (keeps_access || has_new_password) {
+            match self.repositories.remove_shared_keys(prepared.access.clone()).await {
+                Ok(()) => prepared.has_shared_key = false,
+                Err(error) => warnings.push(shared_key_warning(Some(&error))),
+            }
+        } else if prepared.has_shared_key {
+            warnings.push(shared_key_warning(None));
         }
-        let add = |tx: &mut Tx| -> Result<_> {
+
+        prepared.access.lock_owner.clear();
+        let add = |tx: &mut Tx| -> Result<()> {
             let old = replaced(tx, request.replace)?;
             // The new record has parts of the one that was read before the storage was opened.
             if old.as_ref().map(chosen_by_operator) != before.as_ref().map(chosen_by_operator) {
                 return refuse("the repository was changed meanwhile; repeat the command");
             }
-            let new = BackupRepository {
-                id: prepared.id,
-                key_holders: keys::holders_after(old.as_ref(), &prepared.access),
-                access: Some(prepared.access),
-                node_access: Some(prepared.node_access),
-                settings: Some(settings),
-                worker_ids: Vec::new(),
-            };
-            if old.as_ref().is_some_and(|old| old.id != new.id) {
+            let key_holders = keys::holders_after(old.as_ref(), &prepared.access);
+            if old.as_ref().is_some_and(|old| old.id != prepared.id) {
                 forget_results(tx)?;
             }
-            save(tx, &new)?;
-            Ok((old, new))
+            let same = old.filter(|old| old.id == prepared.id).unwrap_or_default();
+            let new = BackupRepository {
+                id: prepared.id,
+                key_holders,
+                access: Some(prepared.access),
+                node_access: same.node_access.filter(|_| prepared.has_shared_key),
+                settings: Some(settings),
+                worker_ids: same.worker_ids,
+            };
+            Ok(save(tx, &new)?)
         };
-        let (old, new) = store.update(add).await?;
-        let mut warnings = Vec::from_iter(self.remove_old_keys(old, &new).await);
+        store.update(add).await?;
         warnings.extend(self.probe_nodes().await);
         Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
     }
@@ -153,7 +168,8 @@ impl Backups {
             backup::Kind::Swarm => SWARM_FILE,
             backup::Kind::Files => return refuse("that backup has files, and is no dump"),
         };
-        let parts = self.repositories.read(self.access()?, &backup.id, file).map_ok(|data| {
+        let access = self.access_to(&backup.worker_id).await?;
+        let parts = self.repositories.read(access, &backup.id, file).map_ok(|data| {
             let parts = data.chunks(PART_BYTES).map(|part| data.slice_ref(part));
             let part = |data| Ok(ReadBackupResponse { data, is_end: false });
             stream::iter(Vec::from_iter(parts.map(part)))
@@ -180,7 +196,7 @@ impl Backups {
     }
 
     pub(crate) async fn catalog(&self) -> Result<Catalog> {
-        self.catalog_of(&self.repositories.snapshots(self.access()?).await?)
+        self.catalog_of(&self.repositories.snapshots(self.access()?, &[]).await?)
     }
 
     /// Builds the catalog from snapshots. Marks foreign backups and those that a drill has proven,
@@ -204,10 +220,32 @@ impl Backups {
         Ok(catalog)
     }
 
-    /// Checks that restic on a node can write to the repository. Returns whether that is on the
-    /// same disk as this data, or else as the node's volumes.
+    /// Checks that restic on a node can write to its repository, which is initialized if necessary.
+    /// Returns whether that is on the same disk as this data, or else as the node's volumes.
     pub(crate) async fn probe(&self, node_id: &str, volume_names: Vec<String>) -> Result<bool> {
-        let access = Some(self.access_for_node(node_id).await?);
+        let own = self.own_repository(node_id)?;
+        let is_known = own.is_empty() || self.repository()?.worker_ids.contains(&own);
+        if !is_known {
+            self.prepare_repository(&own).await?;
+        }
+        match self.probe_once(node_id, &own, volume_names.clone()).await {
+            // Somebody has deleted the worker's repository.
+            Err(VolumeError::Refused(_))
+                if is_known && !own.is_empty() && self.prepare_repository(&own).await? =>
+            {
+                self.probe_once(node_id, &own, volume_names).await
+            }
+            probed => probed,
+        }
+    }
+
+    async fn probe_once(
+        &self,
+        node_id: &str,
+        worker_id: &str,
+        volume_names: Vec<String>,
+    ) -> Result<bool> {
+        let access = Some(self.access_for_node(node_id, worker_id).await?);
         let restic = Some(ResticCommand { access, ..Default::default() });
         let command =
             VolumeCommand { restic, volume_names, ..VolumeCommand::new(Action::Probe, "probe", 0) };
@@ -216,7 +254,7 @@ impl Backups {
     }
 
     /// Probes the repository from nodes, and returns a message for each node that cannot use it. A
-    /// probe gives the node the keys, so only nodes with labelled volumes and the managers'
+    /// probe gives the node the storage's keys, so only nodes with labelled volumes and the managers'
     /// machines are probed.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
@@ -245,6 +283,24 @@ impl Backups {
         };
         node_ids.iter().zip(results).filter_map(warning).collect()
     }
+}
+
+/// Says that the key which all nodes got up to 0.8.0 still opens the repository, and what to do.
+fn shared_key_warning(removal_error: Option<&ResticError>) -> String {
+    let cure = match removal_error {
+        None => "when no manager of 0.8.0 uses the repository, remove that key with 'skep backup \
+                 repository add --replace'"
+            .to_owned(),
+        Some(ResticError::AppendOnly(_)) => {
+            "the storage refuses to delete it, so delete its file in the folder keys on the \
+             server, and repeat this command; 'restic key list' shows it with the host nodes"
+                .to_owned()
+        }
+        Some(error) => format!("it could not be removed: {error}; then repeat this command"),
+    };
+    format!(
+        "workers may have a key from 0.8.0 or earlier that opens the backups of all machines; {cure}"
+    )
 }
 
 /// Looks up a backup by its ID, regardless of which swarm made it.

@@ -2,6 +2,7 @@
 //!
 //! 1. `Waiting`: check that the node takes commands, and that no operation uses the volumes.
 //! 2. `Downloading`: the node fetches each backup into a temporary volume. It loads a dump there.
+//!    For a worker, the leader first copies the backups of other machines to its repository.
 //! 3. `Replacing`: an import stops the tasks, replaces the data, and starts them again. The pins of
 //!    a lost node move in the transaction that creates this import.
 //!
@@ -74,7 +75,8 @@ impl Runner {
         })
         .await?;
         for volume in self.run.volumes.clone() {
-            let backup = volume.backup.unwrap_or_default();
+            let mut backup = volume.backup.unwrap_or_default();
+            let worker_id = self.make_readable(std::slice::from_mut(&mut backup)).await?;
             self.set(|run| (run.done_bytes, run.total_bytes) = (0, backup.size_bytes)).await?;
             if backup.kind() == backup::Kind::Dump {
                 self.load(&volume.name, &backup).await?;
@@ -82,7 +84,7 @@ impl Runner {
             }
             let (snapshot_id, size_bytes) = (backup.id, backup.size_bytes);
             let fetch = ResticCommand { snapshot_id, size_bytes, ..Default::default() };
-            let fetch = self.command(Action::Fetch, &volume.name, fetch).await?;
+            let fetch = self.command(Action::Fetch, &volume.name, &worker_id, fetch).await?;
             self.transfer(fetch).await?;
         }
         Ok(())

@@ -27,7 +27,7 @@ use crate::{
     restore::{check_stop, former_node, import_of, is_from_lost_node},
     restore_groups::{Group, named, requested_node, skip},
     rights::check_run,
-    runs, sources,
+    runs, sources, unclaimed,
 };
 
 const MIB: u64 = 1 << 20;
@@ -81,6 +81,9 @@ impl Backups {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        if volumes.is_empty() {
+            unclaimed::report(&store.view(), &choice, &mut plan)?;
         }
         if !request.dry_run {
             let create = |tx: &mut Tx, mut run: BackupRun| -> Result<BackupRun> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_cron::Schedule;
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, RunVolume,
-    backup_run::{Kind, Phase},
+    backup_run::{Kind, Mode, Phase},
 };
 use skep_records::{
     Typed as _,
@@ -20,8 +20,8 @@ use skep_volumes::{Result, VolumeError, refuse};
 use crate::{
     drill,
     dump::explain_missing,
+    kills, left_out,
     maintenance::{check_status, record_damage},
-    oversized,
     queue::startable,
     restore::former_node,
     schedule::{overdue_after, status_keys},
@@ -106,7 +106,7 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     });
 
     if let Err(error) = result {
-        run.message = error.to_string();
+        run.message = left_out::after_failure(run, error.to_string());
         if let VolumeError::Backup(failure, _) = error {
             run.set_failure(*failure);
         }
@@ -114,7 +114,8 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
         run.message = match check_status(tx) {
             Ok(status) if status.is_damaged => MAY_BE_DAMAGED.into(),
             Ok(_) => {
-                explain_missing(run).or_else(|| oversized::explanation(run)).unwrap_or_default()
+                let gaps = explain_missing(run).into_iter().chain(left_out::explanation(run));
+                Vec::from_iter(gaps).join(". Also, ")
             }
             Err(error) => format!("the result of the last check is unknown: {error}"),
         };
@@ -126,6 +127,9 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
     for key in status_keys(run) {
         let Some(mut status) = get_readable::<BackupStatus>(tx, &key) else { continue };
         record(&mut status, run, now);
+        if run.failure() == BackupFailure::Killed {
+            status.killed_digests = kills::digests(tx, &run.killed_service_names);
+        }
         save(tx, &status)?;
     }
     if run.failure() == BackupFailure::Damage && run.kind() != Kind::Check {
@@ -144,21 +148,30 @@ pub fn end(tx: &mut Tx, run: &mut BackupRun, result: &Result<()>) -> Result<()> 
 }
 
 fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
-    let is_oversized =
+    let is_left_out =
         run.left_out.iter().any(|part| (&part.name, part.slot) == (&status.volume, status.slot));
     let is_dump = run.volumes.first().is_some_and(|dump| dump.name == status.volume);
     // A drill that could not be run says nothing new about the backup.
     let is_unusable = |failure| failure == BackupFailure::Unusable;
-    let hides_worse = is_unusable(status.failure()) && !is_unusable(run.failure());
+    // The message of a kill says why no backup is scheduled.
+    let hides_worse = (is_unusable(status.failure()) || !status.killed_digests.is_empty())
+        && run.failure != status.failure;
     // Whoever has started it has seen the refusal.
     let is_only_refused =
         run.kind() == Kind::Drill && status.schedule.is_empty() && !is_unusable(run.failure());
     match run.phase() {
         // Another run has met damage in a part that this check has not read.
         Phase::Done if status.is_damaged => {}
-        Phase::Done if is_oversized => {
-            fail(status, &oversized::explanation(run).unwrap_or_default(), now);
-            status.set_failure(BackupFailure::LeftOut);
+        Phase::Done if is_left_out => {
+            fail(status, &left_out::explanation(run).unwrap_or_default(), now);
+            let has_stopped = run.mode() == Mode::Stop;
+            status.set_failure(if has_stopped {
+                BackupFailure::LeftOut
+            } else {
+                BackupFailure::Other
+            });
+            status.is_error_for_deployers = run.is_message_for_deployers;
+            status.killed_digests.clear();
         }
         Phase::Done if is_dump && let Some(why) = explain_missing(run) => {
             fail(status, &why, now);
@@ -200,6 +213,7 @@ pub fn fail(status: &mut BackupStatus, error: &str, now: i64) {
 pub fn clear_failure(status: &mut BackupStatus) {
     status.failures = 0;
     status.error.clear();
+    status.killed_digests.clear();
     status.set_failure(BackupFailure::Other);
 }
 
@@ -213,6 +227,15 @@ fn record_restore(tx: &mut Tx, volume: &RunVolume) -> Result<()> {
         && lineage(tx)?.contains(&backup.swarm)
         && backup.created_at > status.succeeded_at
     {
+        if backup.is_incomplete {
+            let why = format!(
+                "backup {} is a dump that lacks a database; set skep.volume-backup=pause on {}",
+                backup.short_id(),
+                backup.service_name
+            );
+            fail(&mut status, &why, tx.now().seconds);
+            status.set_failure(BackupFailure::Incomplete);
+        }
         replace_last(&mut status, Some(backup));
         save(tx, &status)?;
     }

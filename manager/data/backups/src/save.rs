@@ -5,6 +5,8 @@
 //!    this.
 //! 3. `Uploading`: the node runs restic for each part, and the leader saves a receipt for it.
 //!
+//! A part that fails in any phase is left out, and the run continues with the others.
+//!
 //! A run counts only when all its parts have receipts. Otherwise it is never restored, and a later
 //! cleanup deletes it. Tasks are stopped only in step 2. For the swarm's state, the leader itself
 //! runs step 3, the images first.
@@ -19,14 +21,18 @@ use skep_placement::{
 use skep_proto::{
     prost_types,
     skep::{
-        Backup, BackupRun, BackupStatus, DataMark, ResticCommand, VolumeCommand, backup,
+        Backup, BackupFailure, BackupRun, BackupStatus, DataMark, ResticCommand, ResticProgress,
+        VolumeCommand, VolumeOperation, backup,
         backup_run::{Kind, Mode, Phase},
         pinned_data::State,
         volume_command::Action,
         volume_operation,
     },
 };
-use skep_records::{backups::status_key, get_readable, save};
+use skep_records::{
+    backups::{lineage, status_key},
+    get_readable, save,
+};
 use skep_restic::catalog::{self, SWARM_FILE, series};
 use skep_store::{Tables, Tx};
 use skep_volumes::{
@@ -36,6 +42,7 @@ use skep_volumes::{
 use tokio::time::Instant;
 
 use crate::{
+    left_out::{StepError, StepResult, leave_out, of_part},
     retention::shrunk_from,
     sources, swarm_name,
     worker::{Runner, enter},
@@ -48,6 +55,39 @@ const FULL_READ_SECONDS: i64 = 28 * 24 * 3600;
 
 impl Runner {
     pub(crate) async fn save_volumes(&mut self) -> Result<()> {
+        loop {
+            let Err(StepError { error, part }) = self.save_parts().await else { return Ok(()) };
+            match part.filter(|name| self.run.volumes.len() > 1 && self.run.concerns(name)) {
+                Some(name) => self.continue_without(&name, &error).await?,
+                None => return Err(error),
+            }
+        }
+    }
+
+    /// Leaves a part out. The others begin again, but keep a copy that is complete.
+    async fn continue_without(&mut self, name: &str, error: &VolumeError) -> Result<()> {
+        // The upload of any part fails while the repository is away.
+        if self.run.phase() == Phase::Uploading {
+            self.probe().await?;
+        }
+        let writer = self.writer;
+        self.interruptions.reset();
+        self.write(|tx, run| {
+            leave_out(run, name, error.to_string());
+            let drafted =
+                run.volumes[0].backup.as_ref().filter(|_| run.phase() == Phase::Uploading);
+            // The receipts so far count the part, so the upload begins again under a new stamp.
+            if let Some(created_at) = drafted.map(|backup| backup.created_at) {
+                return begin_upload(tx, run, writer, created_at);
+            }
+            run.attempts = 0;
+            enter(run, Phase::Waiting);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn save_parts(&mut self) -> StepResult {
         let is_copying = self.run.phase() == Phase::Copying;
         // These copies are one command to the node, which has ended with the last attempt.
         let is_cut = is_copying && matches!(self.run.mode(), Mode::Command | Mode::Pause);
@@ -61,17 +101,21 @@ impl Runner {
             self.copy().await?;
         }
         let uploaded = self.upload().await;
-        if matches!(uploaded, Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_))) {
+        if let Err(StepError {
+            error: VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_),
+            ..
+        }) = uploaded
+        {
             self.set(|run| enter(run, Phase::Waiting)).await?;
         }
         uploaded
     }
 
     /// Enters the first phase of the mode, if the data is right and the repository accepts writes.
-    async fn begin_backup(&mut self) -> Result<()> {
+    async fn begin_backup(&mut self) -> StepResult {
         check_window(self.run.start_before, self.backups.now())?;
         for name in self.run.names() {
-            self.confirmed_mark(&name).await?;
+            self.confirmed_mark(&name).await.map_err(of_part(&name))?;
             check_idle(&self.store().view(), &name)
                 .map_err(|error| VolumeError::Interrupted(error.to_string()))?;
         }
@@ -85,72 +129,106 @@ impl Runner {
         let writer = self.writer;
         match self.run.mode() {
             Mode::Files => {
-                self.begin(|tx, run| begin_upload(tx, run, writer, tx.now().seconds)).await
+                let upload =
+                    |tx: &mut Tx, run: &mut _| begin_upload(tx, run, writer, tx.now().seconds);
+                return Ok(self.begin(upload).await?);
             }
-            Mode::Stop => self.begin_snapshot().await,
-            Mode::Command | Mode::Pause => {
-                if self.run.mode() == Mode::Command {
-                    self.dump_target()?;
-                } else {
-                    check_stopped_stacks(&self.store().view(), &self.run)?;
-                }
-                self.begin(|_, run| {
-                    run.transfer_id = transfer_id;
-                    enter(run, Phase::Copying);
-                    Ok(())
-                })
-                .await
-            }
+            Mode::Stop => return self.begin_snapshot().await,
+            Mode::Command => self.check_dump_target()?,
+            Mode::Pause => check_stopped_stacks(&self.store().view(), &self.run)?,
         }
+        let copy = |_: &mut Tx, run: &mut BackupRun| {
+            run.transfer_id = transfer_id;
+            enter(run, Phase::Copying);
+            Ok(())
+        };
+        Ok(self.begin(copy).await?)
     }
 
-    async fn begin_snapshot(&mut self) -> Result<()> {
-        let kind = volume_operation::Kind::Snapshot;
-        let run = &self.run;
-        let mut operation = new_operation(&self.store().view(), kind, run.names(), &run.node_id);
-        check_stopped_stacks(&self.store().view(), run)?;
-        operation.is_for_backup = true;
-        operation.start_before = run.start_before;
-        operation.max_downtime =
-            Some(prost_types::Duration { seconds: run.max_downtime_seconds.max(1), nanos: 0 });
-        self.backups.volumes.check(&mut operation).await?;
-        self.begin(|tx, run| {
+    /// Checks that a task can run the dump. If none starts in time, only the dump fails.
+    fn check_dump_target(&mut self) -> StepResult {
+        let error = match self.dump_target() {
+            Ok(_) => return Ok(()),
+            Err(VolumeError::Interrupted(why)) if !self.interruptions.may_retry() => {
+                VolumeError::Refused(why)
+            }
+            Err(error) => error,
+        };
+        Err(of_part(&self.run.volumes[0].name)(error))
+    }
+
+    async fn begin_snapshot(&mut self) -> StepResult {
+        check_stopped_stacks(&self.store().view(), &self.run)?;
+        let mut operation = self.snapshot_of(self.run.names());
+        if let Err(error) = self.backups.volumes.check(&mut operation).await {
+            return Err(self.attribute_refusal(error).await);
+        }
+        let copy = |tx: &mut Tx, run: &mut BackupRun| {
             create_operation(tx, &mut operation)?;
             run.operation_number = operation.number;
             run.stopped_service_names = operation.service_names;
             enter(run, Phase::Copying);
             Ok(())
-        })
-        .await
+        };
+        Ok(self.begin(copy).await?)
+    }
+
+    fn snapshot_of(&self, names: Vec<String>) -> VolumeOperation {
+        let (kind, run) = (volume_operation::Kind::Snapshot, &self.run);
+        let seconds = run.max_downtime_seconds.max(1);
+        VolumeOperation {
+            is_for_backup: true,
+            start_before: run.start_before,
+            max_downtime: Some(prost_types::Duration { seconds, nanos: 0 }),
+            ..new_operation(&self.store().view(), kind, names, &run.node_id)
+        }
+    }
+
+    /// Finds a part whose snapshot is refused also without the others, while another one's is not.
+    async fn attribute_refusal(&self, error: VolumeError) -> StepError {
+        let (mut refused, mut has_good_part) = (None, false);
+        for name in self.run.names() {
+            match self.backups.volumes.check(&mut self.snapshot_of(vec![name.clone()])).await {
+                Ok(()) => has_good_part = true,
+                Err(error) => refused = refused.or(Some(of_part(&name)(error))),
+            }
+        }
+        refused.filter(|_| has_good_part).unwrap_or(error.into())
     }
 
     /// Puts the data into temporary volumes.
-    async fn copy(&mut self) -> Result<()> {
+    async fn copy(&mut self) -> StepResult {
         let writer = self.writer;
         if self.run.mode() == Mode::Command {
-            let began = self.backups.now();
-            self.dump().await?;
-            return self.write(|tx, run| begin_upload(tx, run, writer, began)).await;
+            let (began, name) = (self.backups.now(), self.run.volumes[0].name.clone());
+            self.dump().await.map_err(of_part(&name))?;
+            return Ok(self.write(|tx, run| begin_upload(tx, run, writer, began)).await?);
         }
         if self.run.mode() == Mode::Pause {
             return self.copy_paused().await;
         }
+
         let operation = self.until_operation_ends().await?;
+        if !operation.killed_service_names.is_empty() {
+            self.set(|run| run.killed_service_names = operation.killed_service_names).await?;
+            let error = VolumeError::Backup(BackupFailure::Killed, operation.message);
+            return Err(self.for_deployers(error).into());
+        }
         match operation.phase() {
             volume_operation::Phase::Done => {}
-            volume_operation::Phase::Cancelled => return Err(VolumeError::Cancelled),
-            _ => return refuse(operation.message),
+            volume_operation::Phase::Cancelled => return Err(VolumeError::Cancelled.into()),
+            _ => return refuse(operation.message).map_err(of_part(&operation.failed_name)),
         }
-        self.write(|tx, run| {
+        let upload = |tx: &mut Tx, run: &mut BackupRun| {
             run.transfer_id = operation.transfer_id;
             begin_upload(tx, run, writer, operation.stopped_at.unwrap_or_default().seconds)
-        })
-        .await
+        };
+        Ok(self.write(upload).await?)
     }
 
     /// Tells the node to copy the volumes while their tasks are paused. The node pauses and resumes
     /// the tasks by itself, so a leader failure cannot leave them paused.
-    async fn copy_paused(&mut self) -> Result<()> {
+    async fn copy_paused(&mut self) -> StepResult {
         let (writer, began, names) = (self.writer, self.backups.now(), self.run.names());
         let command = VolumeCommand {
             volume_names: names.clone(),
@@ -162,19 +240,21 @@ impl Runner {
                 .saturating_mul(1000),
             ..VolumeCommand::new(Action::CopyPaused, &names[0], self.run.transfer_id)
         };
-        let copied = self.transfer(command).await?;
+        let mut copied = ResticProgress::default();
+        let result = self.follow(command, &mut copied).await;
+        result.map_err(of_part(&copied.failed_name))?;
         // A volume may have been removed and created again during the copy.
         for name in &names {
-            self.confirmed_mark(name).await?;
+            self.confirmed_mark(name).await.map_err(of_part(name))?;
         }
-        self.write(|tx, run| {
+        let upload = |tx: &mut Tx, run: &mut BackupRun| {
             run.downtime_millis = copied.pause_millis;
             begin_upload(tx, run, writer, began)
-        })
-        .await
+        };
+        Ok(self.write(upload).await?)
     }
 
-    async fn upload(&mut self) -> Result<()> {
+    async fn upload(&mut self) -> StepResult {
         self.await_cleanup().await;
 
         for index in 0..self.run.volumes.len() {
@@ -185,26 +265,30 @@ impl Runner {
 
             let attempt = self.new_id();
             let previous = self.previous(&backup).await?;
+            backup.worker_id = self.backups.own_repository(&self.run.node_id)?;
             let save = ResticCommand {
                 host: catalog::host(&backup.swarm),
                 tags: catalog::tags(&backup, attempt),
                 snapshot_id: parent_id(&previous, &backup),
                 ..Default::default()
             };
-            let mut command = self.command(Action::Save, &backup.volume, save).await?;
+            let mut command =
+                self.command(Action::Save, &backup.volume, &backup.worker_id, save).await?;
 
             // If no copy was made, restic reads the live volume, whose data mark must match.
             let has_copy = matches!(self.run.mode(), Mode::Stop | Mode::Pause);
             if !has_copy && backup.kind() == backup::Kind::Files {
                 command.transfer_id = 0;
-                command.expected_mark = self.confirmed_mark(&backup.volume).await?;
+                command.expected_mark =
+                    self.confirmed_mark(&backup.volume).await.map_err(of_part(&backup.volume))?;
             }
 
             let began = Instant::now();
-            let saved = self.transfer(command).await?;
+            let saved = self.transfer(command).await.map_err(of_part(&backup.volume))?;
             let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(0);
             if saved.snapshot_id.is_empty() {
-                return refuse(format!("node {} has saved no snapshot", self.run.hostname));
+                let why = format!("node {} has saved no snapshot", self.run.hostname);
+                return Err(VolumeError::Refused(why).into());
             }
 
             backup.id = saved.snapshot_id;
@@ -219,12 +303,12 @@ impl Runner {
             .await?;
         }
 
-        self.write(|tx, run| {
+        let record_all = |tx: &mut Tx, run: &mut BackupRun| {
             let pause_millis = if run.mode() == Mode::Pause { run.downtime_millis } else { 0 };
             let mut backups = run.volumes.iter().filter_map(|volume| volume.backup.clone());
             backups.try_for_each(|backup| record(tx, backup, pause_millis))
-        })
-        .await
+        };
+        Ok(self.write(record_all).await?)
     }
 
     pub(crate) async fn save_state(&mut self) -> Result<()> {
@@ -267,16 +351,18 @@ impl Runner {
     async fn previous(&self, backup: &Backup) -> Result<Backup> {
         // A damaged status is replaced by one with a failure and without a backup.
         let status = readable_status(&self.store().view(), backup);
+        let swarms = lineage(&self.store().view())?;
         match status.map(|status| (status.last, status.failures)) {
             Some((Some(last), _)) if last.kind == backup.kind => return Ok(last),
-            Some((None, 0)) => return Ok(Backup::default()),
+            // The state of a restored swarm may be older than the first backup of the data.
+            Some((None, 0)) if swarms.len() == 1 => return Ok(Backup::default()),
             _ => {}
         }
 
         let catalog = self.backups.catalog().await?;
         let view = self.store().view();
         let stack = sources::stack(&view, &backup.service_name);
-        let mut earlier = catalog.of_lineage(std::slice::from_ref(&backup.swarm));
+        let mut earlier = catalog.of_lineage(&swarms);
         let last =
             earlier.find(|old| series(old) == series(backup) && catalog.is_of_stack(old, stack));
         // Only its size counts. It may be of other data, so restic must not skip files by it.
@@ -333,7 +419,8 @@ impl Runner {
 /// Returns the snapshot whose unchanged files restic need not read, or an empty text.
 fn parent_id(previous: &Backup, new: &Backup) -> String {
     let [before, now] = [previous, new].map(|backup| backup.created_at / FULL_READ_SECONDS);
-    if before == now { previous.id.clone() } else { String::new() }
+    let is_usable = before == now && previous.worker_id == new.worker_id;
+    if is_usable { previous.id.clone() } else { String::new() }
 }
 
 /// Checks that a backup that a deployer may have set up stops no other stack. A deployer who may
@@ -366,6 +453,7 @@ fn begin_upload(tx: &mut Tx, run: &mut BackupRun, writer: u32, created_at: i64) 
         let mut backup = Backup { volume: volume.name.clone(), slot: volume.slot, ..draft.clone() };
         if has_dump && index == 0 {
             backup.set_kind(backup::Kind::Dump);
+            backup.is_incomplete = !run.missing.is_empty();
         }
         volume.backup = Some(backup);
     }

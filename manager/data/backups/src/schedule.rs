@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use twox_hash::XxHash3_64;
 
 use crate::{
-    Backups, drill,
+    Backups, drill, kills,
     repository::{CLEANUP_SCHEDULE_DEFAULT, OFF},
     rights::check_run,
     runs, sources, stored_repository,
@@ -46,6 +46,9 @@ const STOP_WINDOW_SECONDS: i64 = 2 * 3600;
 const CHANGE_DELAY_SECONDS: i64 = 3600;
 const FIRST_RETRY_SECONDS: i64 = 5 * 60;
 const RETRY_SECONDS_MAX: i64 = 6 * 3600;
+/// If saving the state takes longer, changes of the data wait for a multiple of that time.
+const SLOW_STATE_SECONDS: i64 = 30;
+const SLOW_STATE_FACTOR: i64 = 10;
 
 /// A run, and when it is due.
 pub struct Plan {
@@ -145,7 +148,7 @@ impl Backups {
         self.start_now(plans, rights).await
     }
 
-    /// Starts the backups that have the data of these services.
+    /// Starts the backups that have the data of these services, for an automatic update.
     pub async fn start_for(&self, service_ids: &[String]) -> Result<BackupRuns> {
         let view = self.volumes.store.view();
         let services = service_ids.iter().filter_map(|id| view.get_text::<Service>(id));
@@ -157,6 +160,9 @@ impl Backups {
             source.users.iter().any(|user| service_ids.contains(&user.service.id))
                 || mounted.iter().any(|name| source.run.concerns(name))
         });
+        if let Some(source) = sources.iter().find(|it| kills::would_kill_again(&view, &it.run)) {
+            return refuse(format!("{} would kill a task again", source.run.title()));
+        }
         let plans =
             sources.into_iter().map(|source| Plan { run: source.run, schedule: source.schedule });
         self.start_now(plans.collect(), None).await
@@ -221,6 +227,7 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
     let run = &plan.run;
     let mut changes = Vec::new();
     let Ok(schedule) = Schedule::from_text(&plan.schedule) else { return changes };
+    let is_held_back = kills::would_kill_again(tables, run);
     for (index, key) in status_keys(run).iter().enumerate() {
         let old = match get::<BackupStatus>(tables, key) {
             Err(ReadError::Newer(_)) => continue,
@@ -237,10 +244,13 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
         };
         let is_first_state = old.is_none() && run.kind() == Kind::Swarm;
         let mut is_due = advance(&mut new, plan, &schedule, now) || is_first_state;
-        // A restore of the newest state must not bring back what was revoked.
+        if is_held_back {
+            (is_due, new.next_at) = (false, 0);
+        } else {
+            new.killed_digests.clear();
+        }
         if run.kind() == Kind::Swarm && !is_state_being_saved(tables) {
-            let digest = users_digest(tables);
-            is_due |= std::mem::replace(&mut new.essentials_digest, digest) != digest;
+            is_due |= is_state_outdated(tables, &mut new, is_due, now);
         }
         if is_due || old.as_ref() != Some(&new) {
             changes.push((new, is_due));
@@ -253,6 +263,41 @@ fn changes(tables: &Tables, plan: &Plan, now: i64) -> Vec<(BackupStatus, bool)> 
 /// already.
 fn is_state_being_saved(tables: &Tables) -> bool {
     open_runs(tables).iter().any(|run| run.kind() == Kind::Swarm)
+}
+
+/// Returns whether the last saved state lacks something that a restore of it must have, and notes
+/// the present digests in its status.
+fn is_state_outdated(tables: &Tables, state: &mut BackupStatus, is_due: bool, now: i64) -> bool {
+    // A restore of the newest state must not bring back what was revoked.
+    let users = users_digest(tables);
+    let have_users_changed = std::mem::replace(&mut state.users_digest, users) != users;
+
+    // In a large swarm, some data is always new, and the leader would do nothing but save.
+    let duration = runs::data_time(state).map_or(0, |began| state.succeeded_at - began);
+    let is_resting =
+        duration > SLOW_STATE_SECONDS && now - state.succeeded_at < SLOW_STATE_FACTOR * duration;
+    if is_resting && !is_due && !have_users_changed {
+        return false;
+    }
+    let data = data_digest(tables);
+    std::mem::replace(&mut state.data_digest, data) != data || have_users_changed
+}
+
+/// Hashes which data has backups, and which problems those have. A rebuild knows only the services
+/// and the verdicts of the saved state.
+fn data_digest(tables: &Tables) -> u64 {
+    let hash = |status: BackupStatus| {
+        let is_data = status.kind() == Kind::Volumes && status.last.is_some();
+        let has_failed = status.kind() == Kind::Volumes && !status.error.is_empty();
+        let is_unusable = status.failure() == BackupFailure::Unusable;
+        let is_planned = status.kind() == Kind::Volumes && !status.schedule.is_empty();
+        let facts = [is_planned, is_data, has_failed, is_unusable, status.is_damaged];
+        if !facts.contains(&true) {
+            return 0;
+        }
+        XxHash3_64::oneshot(format!("{:?} {facts:?}", status.key()).as_bytes())
+    };
+    statuses(tables).into_iter().map(hash).fold(0, u64::wrapping_add)
 }
 
 /// Hashes the grants and credentials of all users, apart from sessions. Without users, it is 0.
@@ -297,7 +342,7 @@ fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
     match status.failure() {
         // Another drill of the same backup would fail too.
         BackupFailure::Unusable => false,
-        // The other parts are saved. A retry would stop their tasks again, and find no more room.
+        // The other parts are saved. A retry would stop their tasks again.
         BackupFailure::LeftOut => false,
         // The next dump has the same login.
         BackupFailure::Incomplete => false,

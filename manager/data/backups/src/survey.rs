@@ -15,7 +15,7 @@ use skep_volumes::Result;
 
 use crate::{Backups, runs, sources, swarm_name, writers};
 
-/// The contents of the repository.
+/// The contents of the main repository, and of those of the workers.
 pub struct Survey {
     pub snapshots: Vec<Snapshot>,
     pub catalog: Catalog,
@@ -30,7 +30,8 @@ impl Backups {
         let store = &self.volumes.store;
         // Backups that end during the listing need not be in it.
         let mut lost = statuses(&store.view());
-        let snapshots = self.repositories.snapshots(self.access()?).await?;
+        let worker_ids = self.repository()?.worker_ids;
+        let snapshots = self.repositories.snapshots(self.access()?, &worker_ids).await?;
         let catalog = self.catalog_of(&snapshots)?;
 
         let ids = BTreeSet::from_iter(catalog.backups.iter().map(|backup| backup.id.as_str()));

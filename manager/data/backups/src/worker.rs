@@ -5,7 +5,7 @@
 //! 3. After an interruption it tries again, for up to two minutes.
 //! 4. It stores the result, and has the node remove the temporary volumes.
 
-use std::{pin::pin, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use bytes::{Buf as _, BytesMut};
 use futures::TryStreamExt as _;
@@ -74,7 +74,7 @@ pub async fn run_all(backups: &Backups, mut rng: StdRng) {
                         rng,
                         writer,
                         interruptions: Interruptions::default(),
-                        error_for_deployers: None,
+                        errors_for_deployers: BTreeSet::new(),
                     }
                 });
             }
@@ -96,8 +96,8 @@ pub struct Runner {
     /// Identifies this leader in the history of backups.
     pub writer: u32,
     pub interruptions: Interruptions,
-    /// The last error that deployers may read. Others may quote the URL of the repository.
-    pub error_for_deployers: Option<VolumeError>,
+    /// The errors that deployers may read. Others may quote the URL of the repository.
+    pub errors_for_deployers: BTreeSet<String>,
 }
 
 impl Worker for Runner {
@@ -157,12 +157,15 @@ impl Runner {
 
     /// Lets the deployers of the service read this error, if the run ends with it.
     pub fn for_deployers(&mut self, error: VolumeError) -> VolumeError {
-        self.error_for_deployers.insert(error).clone()
+        self.errors_for_deployers.insert(error.to_string());
+        error
     }
 
     async fn end(&mut self, result: Result<()>) -> Result<()> {
+        let mut errors = Vec::from_iter(self.run.left_out_errors.values().cloned());
+        errors.extend(result.as_ref().err().map(ToString::to_string));
         let is_for_deployers =
-            result.as_ref().is_err_and(|error| Some(error) == self.error_for_deployers.as_ref());
+            !errors.is_empty() && errors.iter().all(|it| self.errors_for_deployers.contains(it));
         self.write(|tx, run| {
             let key = [run.operation_number.to_string()];
             if let Some(operation) = get_readable::<VolumeOperation>(tx, &key)
@@ -180,6 +183,9 @@ impl Runner {
         let reason = &self.run.message;
         match self.run.phase() {
             Phase::Failed => warn!(run, reason, "a run of the repository has failed"),
+            Phase::Done if !self.run.left_out.is_empty() => {
+                warn!(run, reason, "a backup is partial")
+            }
             phase => info!(run, result = phase.word(), "a run of the repository has ended"),
         }
         self.discard().await;
@@ -190,7 +196,8 @@ impl Runner {
     pub async fn discard(&self) {
         let BackupRun { node_id, transfer_id, .. } = &self.run;
         let is_drill = self.run.kind() == Kind::Drill;
-        let names = if is_drill { vec![self.drill_name()] } else { self.run.names() };
+        let mut names = if is_drill { vec![self.drill_name()] } else { self.run.names() };
+        names.extend(self.run.left_out.iter().map(|part| part.name.clone()));
         for name in names.iter().filter(|_| *transfer_id != 0) {
             let command = VolumeCommand::new(Action::Discard, name, *transfer_id);
             if let Err(error) = self.backups.volumes.ask(node_id, command).await {
@@ -237,33 +244,44 @@ impl Runner {
         self.rng.random_range(1..u64::MAX)
     }
 
-    /// Builds a node command for the run's transfer of a volume or a host path.
+    /// Builds a node command for the run's transfer of a volume or a host path. It has the access
+    /// to the repository of `worker_id`.
     pub async fn command(
         &self,
         action: Action,
         name: &str,
+        worker_id: &str,
         part: ResticCommand,
     ) -> Result<VolumeCommand> {
-        let access = Some(self.backups.access_for_node(&self.run.node_id).await?);
+        let access = Some(self.backups.access_for_node(&self.run.node_id, worker_id).await?);
         let restic = Some(ResticCommand { access, ..part });
         Ok(VolumeCommand { restic, ..VolumeCommand::new(action, name, self.run.transfer_id) })
     }
 
     /// Runs a long command on the node, stores its progress, and returns its last message.
     pub async fn transfer(&mut self, command: VolumeCommand) -> Result<ResticProgress> {
+        let mut last = ResticProgress::default();
+        self.follow(command, &mut last).await.map(|()| last)
+    }
+
+    /// Like [`transfer`](Self::transfer), but `last` has the last message also after a failure.
+    pub async fn follow(
+        &mut self,
+        command: VolumeCommand,
+        last: &mut ResticProgress,
+    ) -> Result<()> {
         let hostname = self.run.hostname.clone();
         let silent = |_| VolumeError::Interrupted(format!("node {hostname} does not answer"));
         let call = self.backups.volumes.call(&self.run.node_id, command, no_input());
         let mut answer = pin!(timeout(SILENCE_TIMEOUT, call).await.map_err(silent)??);
         let mut buffer = BytesMut::new();
-        let mut last = ResticProgress::default();
         let mut shown_at = Instant::now();
         while let Some(data) =
             timeout(SILENCE_TIMEOUT, answer.try_next()).await.map_err(silent)??
         {
             buffer.extend_from_slice(&data);
             while let Some(progress) = take_progress(&mut buffer) {
-                last = progress;
+                *last = progress;
             }
             if buffer.len() > PROGRESS_BYTES_MAX {
                 return refuse(format!("the answer of node {hostname} is invalid"));
@@ -279,7 +297,7 @@ impl Runner {
                 shown_at = Instant::now();
             }
         }
-        Ok(last)
+        Ok(())
     }
 
     /// Waits for the end of the run's snapshot or import, and stores its progress and its downtime.

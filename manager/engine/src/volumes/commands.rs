@@ -122,7 +122,9 @@ impl Volumes {
             {
                 Err(Status::invalid_argument("invalid name of a volume"))
             }
-            Action::CopyPaused => reporting(output, &progress, self.copy_paused(command)).await,
+            Action::CopyPaused => {
+                reporting(output, &progress, self.copy_paused(command, &progress)).await
+            }
             Action::Dump => reporting(output, &progress, self.dump(command, &progress)).await,
             Action::Save => reporting(output, &progress, self.save(command, &progress)).await,
             Action::Fetch => reporting(output, &progress, self.fetch(command, &progress)).await,

@@ -63,8 +63,8 @@ pub async fn restore_all(session: &mut Session, options: &Restore) -> Result<(),
     }
     plan.warnings.iter().for_each(|text| warn(text));
     if rows.is_empty() {
-        if !plan.warnings.is_empty() {
-            return Err(Failure::Invalid("none of these volumes can be restored".into()));
+        if !plan.skipped_volumes.is_empty() {
+            return Err(still_without_data(&plan.skipped_volumes));
         }
         eprintln!("No volume needs a restore.");
         return Ok(());
@@ -83,8 +83,12 @@ pub async fn restore_all(session: &mut Session, options: &Restore) -> Result<(),
     if started.skipped_volumes.is_empty() {
         return Ok(());
     }
-    let names = one_line(&shortened(&started.skipped_volumes));
-    Err(Failure::Invalid(format!("still without data: {names}; see the warnings")))
+    Err(still_without_data(&started.skipped_volumes))
+}
+
+fn still_without_data(names: &[String]) -> Failure {
+    let names = one_line(&shortened(names));
+    Failure::Invalid(format!("still without data: {names}; see the warnings"))
 }
 
 /// Starts the restores of a plan that the user has confirmed.

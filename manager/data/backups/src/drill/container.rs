@@ -86,7 +86,7 @@ pub fn oversized(choice: &Choice, source: &Source, free_bytes: u64) -> Vec<Strin
     let mut names = Vec::new();
     for volume in source.files() {
         let is_too_large = match (newest(volume), partial) {
-            // The newest run had no room for a copy of it.
+            // The newest run has left it out.
             (backup, Some(partial)) => !backup.is_some_and(|it| it.is_of_same_run(partial)),
             // A dump does not depend on the files beside it, and needs room for its database.
             (Some(backup), None) => has_dump && backup.size_bytes > free_bytes / 2,

@@ -127,7 +127,7 @@ impl Runner {
         let view = self.store().view();
         let backups = container::backups(&choice, source, user, &left_out)?;
         let options = self.run.drill.as_ref().and_then(|drill| drill.options.clone());
-        let command =
+        let mut command =
             container::command(&view, user, backups.clone(), options.unwrap_or_default())?;
         drop(view);
 
@@ -139,16 +139,20 @@ impl Runner {
             Ok(())
         })
         .await?;
+        let worker_id = self.make_readable(&mut command.backups).await?;
         let files = command.files.clone();
         let part = ResticCommand { drill: Some(command), ..Default::default() };
-        let command = self.command(Action::Drill, &self.drill_name(), part).await?;
+        let command = self.command(Action::Drill, &self.drill_name(), &worker_id, part).await?;
         let Some(mut result) = self.transfer(command).await?.drill else {
             return refuse(format!("node {} has sent no result", self.run.hostname));
         };
         for text in [&mut result.failure, &mut result.proof] {
             container::hide_secrets(text, &files);
         }
-        let without = format!("without {}, for which the node has no room", left_out.join(", "));
+        let without = format!(
+            "without {}, which the last backup lacks or the node has no room for",
+            left_out.join(", ")
+        );
         if !left_out.is_empty() {
             result.proof = format!("{}; it has run {without}", result.proof);
         }
@@ -159,7 +163,7 @@ impl Runner {
         }
         // Data was left out of the container, so the failure cannot be blamed on the backup.
         if !left_out.is_empty() {
-            return refuse(format!("{without}, {failure}; free some space there"));
+            return refuse(format!("{without}, {failure}; see 'skep backup status'"));
         }
         let id = tried(&self.run).next().map_or("", Backup::short_id);
         Err(VolumeError::Backup(BackupFailure::Unusable, format!("on backup {id}, {failure}")))

@@ -8,14 +8,16 @@ mod drills;
 mod dumps;
 mod expiry;
 mod host_paths;
+mod left_out;
 mod maintenance;
-mod oversized;
+mod rebuilds;
 mod restores;
 mod rights;
 mod runs_as_units;
 mod saves;
 mod settings;
 mod unreadable;
+mod workers;
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 

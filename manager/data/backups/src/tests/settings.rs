@@ -49,12 +49,11 @@ async fn a_change_of_settings_does_not_undo_a_replacement_that_runs_beside_it() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn results_and_old_keys_count_only_in_their_repository() {
+async fn results_count_only_in_their_repository() {
     for (url, is_same) in [("/backups", true), ("/another", false)] {
         let swarm = Swarm::with_backup().await;
         swarm.backups.add(replacement(url, "new")).await.unwrap();
         assert_eq!(swarm.status(Kind::Volumes).last.is_some(), is_same);
-        assert_eq!(swarm.nodes.repository.content().removed_keys.len(), usize::from(is_same));
     }
 }
 
@@ -70,12 +69,27 @@ async fn a_repository_stays_while_a_run_uses_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_key_that_cannot_be_removed_is_named() {
-    let swarm = Swarm::with_backup().await;
-    swarm.nodes.repository.content().failing = Some("remove keys");
-    for command in ["key remove nodes under secret", "key list"] {
-        let warnings = swarm.backups.add(replacement("/backups", "new")).await.unwrap().warnings;
-        assert!(warnings[0].contains(command), "{warnings:?}");
+async fn the_key_that_all_nodes_got_is_removed_on_request_and_named_until_then() {
+    let step = || AddRepositoryRequest { replace: true, ..Default::default() };
+    for (request, failing, warning) in [
+        (step(), None, None),
+        (replacement("/backups", "new"), None, None),
+        // This is what the test of a rebuild sends.
+        (replacement("/backups", "secret"), None, Some("remove that key with")),
+        (step(), Some("remove keys"), Some("it could not be removed")),
+    ] {
+        let swarm = Swarm::with_backup().await;
+        let node_access = Some(ResticAccess::default());
+        let released = BackupRepository { node_access, ..swarm.backups.repository().unwrap() };
+        swarm.store.update(|tx| skep_records::save(tx, &released)).await.unwrap();
+        swarm.nodes.repository.content().has_shared_key = true;
+        swarm.nodes.repository.content().failing = failing;
+
+        let warnings = swarm.backups.add(request).await.unwrap().warnings.concat();
+
+        assert!(warning.map_or(warnings.is_empty(), |it| warnings.contains(it)), "{warnings}");
+        assert_eq!(swarm.nodes.repository.content().has_shared_key, warning.is_some());
+        assert_eq!(swarm.backups.repository().unwrap().node_access.is_some(), warning.is_some());
     }
 }
 

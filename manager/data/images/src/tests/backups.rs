@@ -91,6 +91,7 @@ async fn only_snapshots_of_images_that_this_swarm_no_longer_names_are_obsolete()
         id: id.into(),
         hostname: host.into(),
         tags: vec![tag.into()],
+        ..Default::default()
     });
     let world = World::new().await;
     let found = || obsolete(&world.store.view(), &snapshots, "b", &["old state".into()]);

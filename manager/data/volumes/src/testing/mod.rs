@@ -17,7 +17,11 @@ use skep_store::Tables;
 pub use skep_test_swarm::pass;
 use tonic::Status;
 
-pub use self::{repository::FakeRepository, specs::*, swarm::Swarm};
+pub use self::{
+    repository::{FakeRepository, of_worker, worker_of},
+    specs::*,
+    swarm::Swarm,
+};
 use crate::{Rights, VolumeError, error::Result};
 
 #[track_caller]

@@ -164,14 +164,21 @@ impl FakeNodes {
         command: &VolumeCommand,
         restic: &ResticCommand,
     ) -> std::result::Result<ResticProgress, Status> {
-        assert_eq!(restic.access.as_ref().unwrap().password, "of nodes");
+        let access = restic.access.clone().unwrap_or_default();
         let opened = self.repository.open();
         let mut content = opened.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let mut disk = self.disk(node);
+        let worker_id = worker_of(&access);
+        if restic.access.is_some() {
+            content.given_passwords.insert((node.to_owned(), access.password.clone()));
+        }
+        if !worker_id.is_empty() && !content.worker_ids.contains(worker_id) {
+            return Err(Status::failed_precondition("there is no repository"));
+        }
 
         let incoming = match command.action() {
             Action::Dump => disk.writes,
-            Action::Fetch => content.writes(&restic.snapshot_id),
+            Action::Fetch => Some(content.find(&access, &restic.snapshot_id).unwrap().1),
             Action::Save if command.transfer_id != 0 && disk.is_transfer_lost => {
                 return Err(Status::unavailable("the transfer is lost"));
             }
@@ -182,13 +189,14 @@ impl FakeNodes {
             Action::Save => {
                 let is_live = command.transfer_id == 0;
                 let writes = if is_live { disk.writes.unwrap_or(0) } else { disk.incoming };
-                let snapshot_id = content.add(&restic.host, &restic.tags, writes);
+                let snapshot_id = content.add_to(worker_id, &restic.host, &restic.tags, writes);
                 let total_bytes = writes << 20;
                 return Ok(ResticProgress { snapshot_id, total_bytes, ..Default::default() });
             }
             Action::Drill => {
                 let (last, failure) = &mut *self.drill.lock();
                 *last = restic.drill.clone().unwrap();
+                assert!(last.backups.iter().all(|it| content.find(&access, &it.id).is_some()));
                 let is_loaded = !last.loaded_path.is_empty() && failure.is_empty();
                 if is_loaded {
                     disk.incoming = content.writes(&last.backups[0].id).unwrap();

@@ -101,18 +101,19 @@ impl OpenFolder {
     }
 }
 
-/// Sends the progress while `work` runs, and then its result.
+/// Sends the progress while `work` runs, and then its result. An error follows the last progress.
 pub async fn reporting(
     output: &FrameSender,
     progress: &Progress,
     work: impl Future<Output = Done<ResticProgress>>,
 ) -> Done {
-    let last = tokio::select! {
-        last = work => last?,
+    let result = tokio::select! {
+        result = work => result,
         never = keep_reporting(output, progress) => never,
     };
+    let last = result.as_ref().map_or_else(|_| progress.borrow().clone(), Clone::clone);
     output.send_data(last.encode_length_delimited_to_vec().into()).await;
-    Ok(())
+    result.map(drop)
 }
 
 async fn keep_reporting<T>(output: &FrameSender, progress: &Progress) -> T {

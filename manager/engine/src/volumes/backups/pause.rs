@@ -15,10 +15,12 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use parking_lot::Mutex;
 use skep_folder_copy::{Round, Sender, Target, receive};
 use skep_host::spawn_blocking;
 use skep_input::duration::duration_text;
 use skep_proto::skep::{ResticProgress, VolumeCommand};
+use skep_restic::Progress;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -47,6 +49,26 @@ struct Part {
     /// The folder of the temporary volume.
     copy: PathBuf,
     size_bytes: u64,
+    /// When the pause began to read it, and when that ended.
+    last_read: Mutex<[Option<Instant>; 2]>,
+    progress: Progress,
+}
+
+impl Part {
+    /// Names this part as the cause if the result is an error.
+    fn checked<T>(&self, result: Done<T>) -> Done<T> {
+        result.inspect_err(|_| blame(&self.progress, &self.name))
+    }
+
+    fn time_in_pause(&self, pause_ended_at: Instant) -> Duration {
+        let [began, ended] = self.last_read.lock().map(|time| time.unwrap_or(pause_ended_at));
+        ended - began
+    }
+}
+
+/// Tells the leader which part has failed, so that it saves the others without it.
+fn blame(progress: &Progress, name: &str) {
+    progress.send_modify(|progress| name.clone_into(&mut progress.failed_name));
 }
 
 /// The part of a copy round that remains after the source has been read.
@@ -56,10 +78,12 @@ impl Volumes {
     pub(in crate::volumes) async fn copy_paused(
         &self,
         command: &VolumeCommand,
+        progress: &Progress,
     ) -> Done<ResticProgress> {
         let mut parts = Vec::new();
         for name in &command.volume_names {
-            parts.push(self.part(name, command.transfer_id).await?);
+            let part = self.part(name, command.transfer_id, progress).await;
+            parts.push(part.inspect_err(|_| blame(progress, name))?);
         }
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.clone().drop_guard();
@@ -74,7 +98,11 @@ impl Volumes {
             () = pause.expired() => None,
         };
         let total_bytes = parts.iter().map(|part| part.size_bytes).sum();
+        let ended_at = Instant::now();
         let Some((length, read)) = pause.end().await.zip(read) else {
+            if let Some(slowest) = parts.iter().max_by_key(|part| part.time_in_pause(ended_at)) {
+                blame(progress, &slowest.name);
+            }
             return Err(Status::failed_precondition(format!(
                 "the last changes of {} MiB of data need a longer pause than {}; raise \
                  skep.volume-backup.max-downtime, or save a dump instead",
@@ -82,8 +110,8 @@ impl Volumes {
                 duration_text(limit)
             )));
         };
-        for receiving in read? {
-            receiving.await?;
+        for (part, receiving) in parts.iter().filter(|part| !part.is_file).zip(read?) {
+            part.checked(receiving.await)?;
         }
         for Part { transfer, copy, size_bytes, .. } in parts.into_iter().filter(|it| !it.is_file) {
             *transfer.reusable.lock() = Some(Reusable { folder: copy, size_bytes });
@@ -95,7 +123,7 @@ impl Volumes {
 
     /// Begins the transfer of a part, with its spare copy if there is one. The leader has checked
     /// that the disk has room.
-    async fn part(&self, name: &str, id: u64) -> Done<Part> {
+    async fn part(&self, name: &str, id: u64, progress: &Progress) -> Done<Part> {
         let (source, is_file) = (self.folder(name).await?, self.single_file(name).await?.is_some());
         let measured = source.clone();
         let size_bytes = blocking(move || size_of(&measured)).await?.bytes;
@@ -107,6 +135,8 @@ impl Volumes {
             is_file,
             copy,
             size_bytes,
+            last_read: Mutex::default(),
+            progress: progress.clone(),
         };
         if let Some(transfer) = spare {
             let has_same_source =
@@ -144,11 +174,11 @@ impl Volumes {
                     continue;
                 }
                 if !container.is_task() {
-                    return Err(Status::failed_precondition(format!(
+                    return part.checked(Err(Status::failed_precondition(format!(
                         "container {} can write to {}, and is not a task; stop it",
                         container.name(),
                         part.name
-                    )));
+                    ))));
                 }
                 ids.insert(container.id);
             }
@@ -164,11 +194,13 @@ impl Volumes {
     ) -> Done<Vec<Receiving>> {
         let mut rest = Vec::new();
         for part in parts {
+            part.last_read.lock()[0] = Some(Instant::now());
             if part.is_file {
-                self.copy_file(part.source.clone(), &part.transfer).await?;
+                part.checked(self.copy_file(part.source.clone(), &part.transfer).await)?;
             } else {
-                rest.push(send(part, Round::Last, cancelled).await?);
+                rest.push(part.checked(send(part, Round::Last, cancelled).await)?);
             }
+            part.last_read.lock()[1] = Some(Instant::now());
         }
         if !self.writers(parts).await?.iter().all(|id| is_frozen(id)) {
             return Err(Status::unavailable("a task has started during the pause"));
@@ -183,7 +215,8 @@ async fn copy_live(parts: &[Part], cancelled: &CancellationToken) -> Done {
     for _ in 0..LIVE_ROUNDS_MAX {
         let began = Instant::now();
         for part in parts.iter().filter(|part| !part.is_file) {
-            send(part, Round::Live, cancelled).await?.await?;
+            let receiving = part.checked(send(part, Round::Live, cancelled).await)?;
+            part.checked(receiving.await)?;
         }
         let length = began.elapsed();
         if length < SHORT_ROUND || length > previous / 2 {

@@ -22,8 +22,11 @@ use skep_objects::{
     names,
 };
 use skep_proto::{
-    skep::{BackupFailure, BackupStatus, backup_run::Kind, backup_status::Verdict},
-    swarmkit::Service,
+    pairing::has_managers_state,
+    skep::{
+        BackupFailure, BackupRepository, BackupStatus, backup_run::Kind, backup_status::Verdict,
+    },
+    swarmkit::{Node, Service},
 };
 use skep_records::{ReadError, backups as records, list};
 use skep_store::Tables;
@@ -35,11 +38,11 @@ const OVERDUE_ADVICE: &str = "Two due times have passed without a success. See i
 /// Failed, overdue and shrunk backups, and the age of the last good ones.
 pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
-    match records::repository(tables) {
-        Ok(Some(_)) => {}
+    let repository = match records::repository(tables) {
+        Ok(Some(repository)) => repository,
         Ok(None) => return Vec::from_iter(without_repository(tables)),
         Err(error) => return vec![unreadable(error)],
-    }
+    };
     let now = skep_https::seconds(facts.now);
     let mut statuses = records::statuses(tables);
     judge(&mut statuses, now);
@@ -58,6 +61,7 @@ pub fn backups(facts: &Facts<'_>) -> Vec<Finding> {
     drills.sort_by_key(|finding| finding.severity);
     found.extend(drills.into_iter().take(LISTED_MAX));
     found.extend(results.on_same_disk());
+    found.extend(shared_key(tables, &repository));
     found.extend(results.good_volumes());
     found
 }
@@ -309,6 +313,30 @@ fn damage(check: &BackupStatus) -> Finding {
     finding.actions([Action::skep(Risk::None, ActionKind::RunBackup, ["backup", "check"])])
 }
 
+/// Reports that a worker may have the key that all nodes got up to 0.8.0.
+fn shared_key(tables: &Tables, repository: &BackupRepository) -> Option<Finding> {
+    repository.node_access.as_ref()?;
+    let is_manager =
+        |id: &String| tables.get_text::<Node>(id).is_some_and(|it| has_managers_state(it));
+    if repository
+        .key_holders
+        .as_ref()
+        .is_some_and(|holders| holders.node_ids.iter().all(is_manager))
+    {
+        return None;
+    }
+    let title = title!("workers may have a key to all backups");
+    let what = "workers may still have a key from 0.8.0 or earlier, which opens the backups of all \
+                machines";
+    let remove =
+        Action::skep(Risk::None, ActionKind::Run, ["backup", "repository", "add", "--replace"]);
+    let finding = Finding::warning(Id::BackupRepository, title, what).advice(
+        Risk::None,
+        "When all managers that use the repository are upgraded, remove that key:",
+    );
+    Some(finding.actions([remove]))
+}
+
 fn append_only(cleanup: &BackupStatus) -> Finding {
     let title = title!("the repository refuses to delete backups");
     let what = "the repository refuses to delete expired backups, so it keeps growing";
@@ -337,7 +365,10 @@ fn foreign(state: &BackupStatus) -> Finding {
 /// advice of these findings, so the error must appear nowhere else.
 fn retry_advice(status: &BackupStatus) -> String {
     let next = match status.failure() {
-        BackupFailure::Incomplete => "Then make a new backup",
+        BackupFailure::Incomplete | BackupFailure::LeftOut => "Then make a new backup",
+        _ if !status.killed_digests.is_empty() => {
+            "No backup is scheduled until the service has changed. Then make a new one"
+        }
         _ => "Skep tries again by itself",
     };
     format!("The cause: {}. {next}:", status.error.trim_end_matches('.'))

@@ -245,7 +245,7 @@ impl Frontend {
             backups: Backups {
                 volumes: services.volumes(store.clone()),
                 clock: clock.clone(),
-                repositories: Arc::new(StockRestic { cache_folder: files.restic_cache() }),
+                repositories: Arc::new(StockRestic::new(files.restic_cache())),
                 state: Arc::new(backups.clone()),
                 images: Some(images.clone()),
             },

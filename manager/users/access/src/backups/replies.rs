@@ -40,6 +40,7 @@ impl Visible for BackupStatus {
             HIDDEN_CAUSE.clone_into(&mut self.error);
         }
         self.last.take_if(|last| !sees_service(scope, &last.service_name));
+        self.killed_digests.clear();
         self.drilled_volumes.retain(|name| sees_volume(scope, name));
         sees_service(scope, &self.service_name)
             && match self.kind() {
@@ -73,6 +74,9 @@ impl Visible for BackupRun {
         self.warnings.clear();
         self.loading_images.clear();
         self.stopped_service_names.retain(|name| sees_service(scope, name));
+        self.killed_service_names.retain(|name| sees_service(scope, name));
+        let has_left_out = !std::mem::take(&mut self.left_out_errors).is_empty();
+        self.left_out.retain(|volume| sees_volume(scope, &volume.name));
         if self.kind() == Kind::Restore {
             for volume in &mut self.volumes {
                 // An administrator may have restored the backup of another stack.
@@ -83,11 +87,14 @@ impl Visible for BackupRun {
                 }
             }
         }
+        let may_read = self.is_message_for_deployers && deploys(scope, &self.service_name);
         match (self.kind(), self.phase()) {
-            // Its message is a fixed warning about damage.
+            (Kind::Volumes, Phase::Done) if has_left_out && !may_read => {
+                self.message = format!("it has left out other data; {HIDDEN_CAUSE}");
+            }
+            // Any other message is about damage, or about what a dump lacks.
             (Kind::Volumes, Phase::Done) => {}
-            (Kind::Volumes, Phase::Failed)
-                if self.is_message_for_deployers && deploys(scope, &self.service_name) => {}
+            (Kind::Volumes, Phase::Failed) if may_read => {}
             (_, Phase::Failed) => HIDDEN_CAUSE.clone_into(&mut self.message),
             _ => self.message.clear(),
         }

@@ -8,6 +8,7 @@ mod pauses;
 mod proxy;
 mod rebuild;
 mod released;
+mod workers;
 
 use serde_json::{Value, json};
 use skep_testkit::{

@@ -1,4 +1,4 @@
-//! Data for whose copy the node has no room does not cost the other data its backup.
+//! Data that cannot be saved does not cost the other data its backup.
 
 use super::*;
 
@@ -43,11 +43,97 @@ async fn the_others_are_saved_and_the_large_one_is_a_failure_until_it_fits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_is_not_repeated_for_the_large_one() {
-    let swarm = with_media("pause", 100).await;
-    swarm.finish(Kind::Volumes).await;
-    pass(600).await;
-    assert_eq!(swarm.saved().await.len(), 1);
+async fn only_a_run_that_stops_no_task_is_repeated_for_what_it_has_left_out() {
+    for (mode, count) in [("stop", 1), ("pause", 2)] {
+        let swarm = with_media(mode, 100).await;
+        swarm.finish(Kind::Volumes).await;
+        pass(600).await;
+        assert_eq!(swarm.saved().await.len(), count, "{mode}");
+    }
+}
+
+/// Nodes on which one action fails for one volume.
+struct FailsFor {
+    action: Action,
+    name: &'static str,
+    others: Arc<dyn Nodes>,
+}
+
+#[async_trait::async_trait]
+impl Nodes for FailsFor {
+    async fn call(
+        &self,
+        node: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> std::result::Result<Data, Status> {
+        let is_meant = command.name == self.name
+            || self.action == Action::CopyPaused
+                && command.volume_names.contains(&self.name.into());
+        if command.action() != self.action || !is_meant {
+            return self.others.call(node, command, input).await;
+        }
+        let last = ResticProgress { failed_name: self.name.into(), ..Default::default() };
+        let last = Ok(last.encode_length_delimited_to_vec().into());
+        Ok(stream::iter([last, Err(Status::failed_precondition("bad sector"))]).boxed())
+    }
+}
+
+fn fail_for(swarm: &mut Swarm, action: Action, name: &'static str) {
+    swarm.backups.volumes.nodes = Arc::new(FailsFor { action, name, others: swarm.nodes.clone() });
+    swarm.change_leader();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_part_that_fails_in_any_step_costs_no_other_its_backup() {
+    use backup_status::Verdict::{Failed, Ok};
+    for (mode, action) in [
+        ("files", Action::Save),
+        ("pause", Action::Inspect),
+        ("pause", Action::CopyPaused),
+        ("pause", Action::Save),
+        ("stop", Action::Inspect),
+        ("stop", Action::Save),
+    ] {
+        for (failing, saved, expected) in
+            [("media", "data", [Ok, Failed]), ("data", "media", [Failed, Ok])]
+        {
+            let mut swarm = with_media(mode, 1).await;
+            fail_for(&mut swarm, action, failing);
+
+            let run = swarm.finish(Kind::Volumes).await;
+
+            let why = format!("it has left out {failing}, because node node1: bad sector");
+            assert_eq!((run.message, verdicts(&swarm)), (why, expected), "{mode} {action:?}");
+            let mut backups = swarm.backups.catalog().await.unwrap().backups;
+            backups.retain(|backup| backup.kind() == backup::Kind::Files);
+            assert!(matches!(&backups[..], [only] if only.volume == saved && only.is_partial));
+            assert_eq!(swarm.starts("db").len(), if mode == "stop" { 3 } else { 2 });
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_files_beside_a_dump_are_saved_if_the_dump_fails() {
+    let mut swarm = with_media("files", 1).await;
+    let dumped = service("db").label("skep.volume-backup.command=dump").volume("media");
+    swarm.create(dumped.label("skep.volume-backup.dump-of=/mnt/data")).await;
+    fail_for(&mut swarm, Action::Dump, "data");
+
+    let run = swarm.finish(Kind::Volumes).await;
+
+    assert_eq!(verdicts(&swarm), [backup_status::Verdict::Failed, backup_status::Verdict::Ok]);
+    assert_eq!(run.volumes[0].backup.as_ref().unwrap().kind(), backup::Kind::Files);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_fails_as_a_whole_if_no_part_can_be_saved() {
+    let swarm = with_media("files", 1).await;
+    *swarm.nodes.fault.lock() = Some((Action::Save, Some(Status::internal("full"))));
+    let run = swarm.finish(Kind::Volumes).await;
+    assert_eq!((run.phase(), run.names()), (RunPhase::Failed, vec!["data".into(), "media".into()]));
+    assert_eq!(run.message, "node node1: full");
+    assert_eq!(verdicts(&swarm), [backup_status::Verdict::Failed; 2]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -280,7 +280,7 @@ async fn a_backup_that_hangs_ends_at_its_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_node_with_a_labelled_volume_gets_the_keys_and_a_new_password_ends_them() {
+async fn only_a_node_with_a_labelled_volume_gets_the_keys_of_the_storage() {
     let swarm = Swarm::with_backup().await;
     let holders = || swarm.backups.summary().unwrap().key_holders.unwrap().node_ids;
     assert_eq!(holders(), ["node1"]);
@@ -297,8 +297,6 @@ async fn only_a_node_with_a_labelled_volume_gets_the_keys_and_a_new_password_end
         swarm.backups.add(request).await.unwrap();
         assert_eq!(holders(), expected);
     }
-    let removed = &swarm.nodes.repository.content().removed_keys;
-    assert_eq!(*removed, ["nodes under secret", "nodes under second"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -104,7 +104,7 @@ async fn a_part_that_fails_in_any_step_costs_no_other_its_backup() {
             let run = swarm.finish(Kind::Volumes).await;
 
             let why = format!("it has left out {failing}, because node node1: bad sector");
-            assert_eq!((run.message, verdicts(&swarm)), (why, expected), "{mode} {action:?}");
+            assert_eq!((run.message, verdicts(&swarm)), (why, expected), "{mode} {}", action as i32);
             let mut backups = swarm.backups.catalog().await.unwrap().backups;
             backups.retain(|backup| backup.kind() == backup::Kind::Files);
             assert!(matches!(&backups[..], [only] if only.volume == saved && only.is_partial));

@@ -43,7 +43,9 @@ async fn a_full_check_clears_the_damage() {
 #[tokio::test(start_paused = true)]
 async fn a_check_reports_a_deleted_backup() {
     let swarm = Swarm::with_backup().await;
-    swarm.nodes.repository.content().snapshots.pop();
+    // A backup of the state follows the first one of the data, and would find the loss first.
+    pass(20).await;
+    swarm.nodes.repository.content().snapshots.retain(|(one, _)| one.worker_id.is_empty());
     assert_failed(swarm.finish(Kind::Check).await, "was the last one of data");
 }
 

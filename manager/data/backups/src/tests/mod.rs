@@ -205,7 +205,7 @@ impl Swarm {
         let mut receipt = catalog::receipt_tags(backup, attempt);
         receipt.extend(catalog::stack_tag(stack));
         content.add(&host, &receipt, 0);
-        content.add(&host, &catalog::tags(backup, attempt), 9)
+        content.add_to(&backup.worker_id, &host, &catalog::tags(backup, attempt), 9)
     }
 
     async fn restore_all(&self) -> BackupRuns {
@@ -229,7 +229,8 @@ impl Swarm {
 
     /// Has a fault happen, and end after some seconds. Returns the phase of the run that it hit.
     async fn suffer(&mut self, fault: &str, node: &str) -> RunPhase {
-        let phase = runs(&self.store.view()).pop().unwrap().phase();
+        let is_of_data = |run: &BackupRun| run.kind() != Kind::Swarm;
+        let phase = runs(&self.store.view()).into_iter().rfind(is_of_data).unwrap().phase();
         if fault.contains("leader") {
             self.change_leader();
         }

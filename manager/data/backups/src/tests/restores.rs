@@ -254,7 +254,7 @@ async fn a_worker_that_has_not_seen_the_end_of_its_run_creates_no_import() {
             rng: StdRng::seed_from_u64(0),
             writer: 0,
             interruptions: Default::default(),
-            error_for_deployers: None,
+            errors_for_deployers: Default::default(),
         };
         assert_refused(runner.restore().await, reason);
     }

@@ -17,10 +17,6 @@ fn places(swarm: &Swarm) -> Vec<String> {
     snapshots.into_iter().map(|(snapshot, _)| snapshot.worker_id).collect()
 }
 
-async fn set_role(swarm: &Swarm, node: &str, role: NodeRole) {
-    swarm.change_node(node, |node| node.spec.as_mut().unwrap().set_desired_role(role)).await;
-}
-
 async fn restore_on(swarm: &Swarm, node: &str) -> BackupRun {
     swarm.end_of(swarm.start_restore(node, true).await.unwrap()).await
 }
@@ -29,7 +25,7 @@ async fn restore_on(swarm: &Swarm, node: &str) -> BackupRun {
 async fn a_worker_restores_the_backup_of_another_from_a_copy_that_the_cleanup_removes() {
     let swarm = Swarm::with_backup().await;
     assert_eq!(restore_on(&swarm, "node2").await.phase(), RunPhase::Done);
-    assert_eq!(swarm.nodes.disk("node2").writes, Some(1));
+    assert_eq!((swarm.nodes_of("db"), swarm.starts("db")), ("node2".into(), vec![0, 1]));
     assert_eq!(swarm.drill("").await.phase(), RunPhase::Done);
     assert_eq!(swarm.saved().await, [1]);
 
@@ -47,7 +43,7 @@ async fn a_worker_restores_the_backup_of_another_from_a_copy_that_the_cleanup_re
 #[tokio::test(start_paused = true)]
 async fn a_manager_reads_any_repository_without_a_copy_and_saves_to_the_main_one() {
     let swarm = Swarm::with_backup().await;
-    set_role(&swarm, "node2", NodeRole::Manager).await;
+    swarm.change_node("node2", |node| node.set_role(NodeRole::Manager)).await;
     swarm.nodes.repository.content().failing = Some("copy");
     assert_eq!(restore_on(&swarm, "node2").await.phase(), RunPhase::Done);
     swarm.finish(Kind::Volumes).await;
@@ -85,6 +81,7 @@ async fn the_check_finds_damage_in_the_repository_of_a_worker() {
 #[tokio::test(start_paused = true)]
 async fn a_deleted_repository_of_a_worker_is_reported_and_made_again() {
     let swarm = Swarm::with_backup().await;
+    pass(20).await;
     swarm.nodes.repository.content().worker_ids.clear();
     swarm.nodes.repository.content().snapshots.retain(|(one, _)| one.worker_id.is_empty());
     assert_failed(swarm.finish(Kind::Check).await, "is gone from the repository");

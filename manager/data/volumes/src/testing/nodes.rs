@@ -175,6 +175,7 @@ impl FakeNodes {
         if !worker_id.is_empty() && !content.worker_ids.contains(worker_id) {
             return Err(Status::failed_precondition("there is no repository"));
         }
+        let mark = disk.other_marks.get(&command.name).unwrap_or(&disk.mark).clone();
 
         let incoming = match command.action() {
             Action::Dump => disk.writes,
@@ -182,7 +183,7 @@ impl FakeNodes {
             Action::Save if command.transfer_id != 0 && disk.is_transfer_lost => {
                 return Err(Status::unavailable("the transfer is lost"));
             }
-            Action::Save if command.transfer_id == 0 && command.expected_mark != disk.mark => {
+            Action::Save if command.transfer_id == 0 && command.expected_mark != mark => {
                 return Err(Status::failed_precondition("it has another mark"));
             }
             Action::Save if content.failing == Some("snapshot") => None,

@@ -26,7 +26,7 @@ use skep_store::{
 };
 use tokio::task::JoinSet;
 
-pub use self::workers::{CRASHES, EXITS, MISSING, Workers, image, next_state};
+pub use self::workers::{CRASHES, EXITS, MISSING, STOPS_SLOWLY, Workers, image, next_state};
 
 /// The only manager. Its loops end when it is dropped.
 pub struct Leader {

@@ -4,12 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use skep_ca::Clock;
 use skep_objects::{
+    containers::is_running,
+    stop_time::{grace_period, kill_error},
     task::{is_on_lost_node, is_on_worker},
     task_end,
 };
 use skep_proto::{
     leaving::is_leaving,
-    swarmkit::{Task, TaskState, TaskStatus, task_status::RuntimeStatus},
+    swarmkit::{ContainerStatus, Task, TaskState, TaskStatus, task_status::RuntimeStatus},
 };
 use skep_store::{Store, StoreError, Tx};
 
@@ -19,6 +21,10 @@ pub const EXITS: &str = "exits";
 pub const CRASHES: &str = "crashes";
 /// The name of an image that cannot be pulled.
 pub const MISSING: &str = "missing";
+/// The tasks of this image are killed at their stop, unless their grace period is at least 15 s.
+pub const STOPS_SLOWLY: &str = "stops-slowly";
+const SLOW_STOP_TIME: Duration = Duration::from_secs(15);
+const EXIT_KILLED: i32 = 137;
 
 /// The simulated behaviour of a swarm's nodes.
 pub trait Workers: Send {
@@ -74,11 +80,22 @@ fn step(tx: &mut Tx, workers: &mut dyn Workers, now: SystemTime) -> Result<(), S
         let status = task.status.insert(TaskStatus { err, ..Default::default() });
         status.set_state(state);
         status.timestamp = Some(tx.now());
-        status.runtime_status = Some(RuntimeStatus::Container(Default::default()));
+        let container = ContainerStatus { exit_code: exit_code(&old, state), ..Default::default() };
+        status.runtime_status = Some(RuntimeStatus::Container(container));
+        if let Some(error) = kill_error(&old, status) {
+            status.err = error;
+        }
         if state == TaskState::Failed {
             task_end::record(&old, &mut task, false);
         }
         tx.update(task)?;
     }
     Ok(())
+}
+
+/// Returns the exit code with which a task enters the state `next`.
+fn exit_code(task: &Task, next: TaskState) -> i32 {
+    let is_stopped = is_running(task) && next == TaskState::Shutdown;
+    let needs_longer = image(task) == STOPS_SLOWLY && grace_period(task) < SLOW_STOP_TIME;
+    if is_stopped && needs_longer { EXIT_KILLED } else { 0 }
 }

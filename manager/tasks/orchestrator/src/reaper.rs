@@ -3,7 +3,9 @@
 
 use skep_objects::{
     cluster::{self, DEFAULT_TASK_HISTORY},
+    stop_time::was_killed,
     task::{has_ended, id, is_wanted, state},
+    volumes::must_stop,
 };
 use skep_proto::swarmkit::{Cluster, Task, TaskState};
 
@@ -43,6 +45,11 @@ pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     if let Some(needed) = (excess > 0).then(|| slot.needed_task()).flatten() {
         candidates.retain(|task| task.id != needed.id);
     }
+    // The volume operation that has stopped a task must see its kill. It holds the newest task
+    // back until it has looked.
+    if newest.is_some_and(|task| state(task) < TaskState::Assigned as i32) {
+        candidates.retain(|task| !was_killed_for_operation(task));
+    }
     // A task can outlive the new ones of a failed update. Its end is then the latest news.
     candidates.sort_by_key(|task| task.status.as_ref().map(UnixMicros::of_status));
     for task in candidates {
@@ -58,6 +65,10 @@ pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     // The newest task never goes, so do not wait for it.
     pruning.unfinished = excess > 0 && slot.tasks.len() - pruning.changes.len() > 1;
     pruning
+}
+
+fn was_killed_for_operation(task: &Task) -> bool {
+    must_stop(task) && task.status.as_ref().is_some_and(|status| was_killed(task, status))
 }
 
 /// Whether the slot is at the history limit.

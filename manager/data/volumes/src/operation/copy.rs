@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     Volumes,
-    error::{Result, refuse},
+    error::{Result, VolumeError, refuse},
     nodes::no_input,
     plan::total_bytes,
     users,
@@ -91,13 +91,10 @@ impl Runner {
             (operation.size_bytes, operation.copied_bytes) = (total_bytes(&sources), 0);
         })
         .await?;
-        for name in &self.operation.volumes {
-            self.volumes
-                .ask(
-                    &self.operation.to_node_id,
-                    VolumeCommand::new(Action::Begin, name, transfer_id),
-                )
-                .await?;
+        for name in self.operation.volumes.clone() {
+            let command = VolumeCommand::new(Action::Begin, &name, transfer_id);
+            let begun = self.volumes.ask(&self.operation.to_node_id, command).await;
+            begun.inspect_err(|error| self.note_failure(&name, error))?;
         }
         self.copies += 1;
         Ok(sources)
@@ -164,27 +161,34 @@ impl Runner {
         let copied = AtomicU64::new(operation.copied_bytes);
         let mut copying = pin!(async {
             for name in &operation.volumes {
-                relay(
-                    &volumes,
-                    &operation,
-                    VolumeCommand::new(action, name, operation.transfer_id),
-                    &copied,
-                )
-                .await?;
+                let send = VolumeCommand::new(action, name, operation.transfer_id);
+                relay(&volumes, &operation, send, &copied).await.map_err(|error| (name, error))?;
             }
-            Result::Ok(())
+            Ok(())
         });
         let progress =
             |operation: &mut VolumeOperation| operation.copied_bytes = copied.load(Relaxed);
-        loop {
+        let result = loop {
             tokio::select! {
                 biased;
-                result = &mut copying => break result?,
+                result = &mut copying => break result,
                 // A write of the progress that fails is no reason to end the copy.
                 _ = async { sleep(PROGRESS_INTERVAL).await; self.set(progress).await } => {}
             }
+        };
+        if let Err((name, error)) = result {
+            self.note_failure(name, &error);
+            return Err(error);
         }
         self.set(progress).await
+    }
+
+    /// Remembers the part of a snapshot that cannot be copied, so that a backup can leave it out.
+    fn note_failure(&mut self, name: &str, error: &VolumeError) {
+        let is_lasting = matches!(error, VolumeError::Refused(_) | VolumeError::Backup(..));
+        if is_lasting && self.operation.kind() == Kind::Snapshot {
+            name.clone_into(&mut self.failed_name);
+        }
     }
 
     async fn commit(&mut self, sources: Vec<VolumeFacts>) -> Result<()> {

@@ -30,6 +30,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{
+    kills,
     runner::{IDLE_INTERVAL, Runner},
     transitions,
 };
@@ -83,6 +84,9 @@ fn create_operation(tx: &mut Tx, id: TaskId) -> Result<()> {
         Err(DataWait::InUse(node))
             if names.iter().all(|name| active_operation(tx, name).is_none()) =>
         {
+            if let Some(why) = kills::of_last_run(tx, job) {
+                return transitions::reject_tasks(tx, &[id], why);
+            }
             let limit = ServiceSettings::of_service(job).stop_volume_users.get();
             let mut operation = VolumeOperation {
                 job_id: job.id.clone(),

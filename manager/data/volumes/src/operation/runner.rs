@@ -22,7 +22,7 @@ use skep_store::{Store, Tables, Tx};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use super::{job, tasks_on, transitions};
+use super::{job, kills, tasks_on, transitions};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
@@ -43,11 +43,13 @@ pub struct Runner {
     pub rng: StdRng,
     /// The number of attempts at the copy so far.
     pub copies: u32,
+    /// The volume or host path whose copy has ended a snapshot. It is stored with the failure.
+    pub failed_name: String,
 }
 
 impl Runner {
     pub fn new(volumes: Volumes, operation: VolumeOperation, rng: StdRng) -> Runner {
-        Runner { volumes, operation, rng, copies: 0 }
+        Runner { volumes, operation, rng, copies: 0, failed_name: String::new() }
     }
 
     /// Does all steps except the end, unless the operation is cancelled.
@@ -61,7 +63,14 @@ impl Runner {
     }
 
     async fn steps(&mut self) -> Result<()> {
+        // A new leader must see how the tasks have ended before it lets them start again.
+        if self.operation.phase() == Phase::Stopping
+            && matches!(self.operation.kind(), Kind::Move | Kind::Snapshot)
+        {
+            self.await_stop().await?;
+        }
         self.reset().await?;
+
         let is_resumed = self.operation.phase() == Phase::Starting;
         if !is_resumed {
             match self.operation.kind() {
@@ -91,15 +100,24 @@ impl Runner {
             self.stop_job().await?;
         }
 
+        let failed_name = self.failed_name.clone();
         self.write(|tx, operation| {
-            let Err(error) = &result else {
+            let Err(mut error) = result else {
                 return transitions::unlock(tx, operation, Phase::Done);
             };
+            // A kill matters more than a cancellation or a timeout that has come after it.
+            if let Some(kills) = kills::find(tx, operation) {
+                operation.killed_service_names = kills.service_names;
+                error = VolumeError::Refused(kills.message);
+            } else {
+                operation.failed_name = failed_name;
+            }
+
             let message = format!("{error}{}", whereabouts(tx, operation));
             job::fail_waiting_tasks(tx, operation, &message)?;
             transitions::await_whole_import(tx, operation)?;
             let phase =
-                if *error == VolumeError::Cancelled { Phase::Cancelled } else { Phase::Failed };
+                if error == VolumeError::Cancelled { Phase::Cancelled } else { Phase::Failed };
             transitions::unlock(tx, operation, phase)?;
             operation.message = message;
             Ok(())
@@ -136,16 +154,28 @@ impl Runner {
                     sleep(IDLE_INTERVAL).await;
                 }
                 None => {
+                    self.check_kills()?;
                     self.volumes.check_store(&self.operation).await?;
                     self.advance(transitions::stop).await?;
                 }
             }
         }
         if self.operation.phase() == Phase::Stopping {
-            self.deadline().await?.limit(self.until_stopped()).await?;
+            self.await_stop().await?;
             self.advance(transitions::stopped).await?;
         }
         Ok(())
+    }
+
+    /// Waits until no task runs, and fails if one had to be killed.
+    async fn await_stop(&mut self) -> Result<()> {
+        self.deadline().await?.limit(self.until_stopped()).await?;
+        self.check_kills()
+    }
+
+    fn check_kills(&self) -> Result<()> {
+        kills::find(&self.volumes.store.view(), &self.operation)
+            .map_or(Ok(()), |kills| refuse(kills.message))
     }
 
     pub async fn until_stopped(&self) -> Result<()> {

@@ -45,8 +45,10 @@ pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     let ids: Vec<TaskId> = tasks.into_iter().filter_map(id).collect();
     replace_tasks(tx, &ids, &operation.purpose())?;
     lock(tx, operation, "")?;
-    operation.stopped_at = Some(tx.now());
-    operation.since_version = tx.version();
+    // A task that an interrupted attempt has killed still counts.
+    if operation.stopped_at.replace(tx.now()).is_none() {
+        operation.since_version = tx.version();
+    }
     enter(operation, Phase::Stopping);
     Ok(())
 }

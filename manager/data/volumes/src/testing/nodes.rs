@@ -13,6 +13,8 @@ use crate::{Data, Nodes};
 pub struct FakeNodes {
     /// An injected fault: commands with this action fail with the status, or hang if there is none.
     pub fault: Mutex<Option<(Action, Option<Status>)>>,
+    /// If set, the fault hits only the commands for this volume or host path.
+    pub fault_name: Mutex<Option<String>>,
     pub repository: Arc<FakeRepository>,
     /// The last drill, and what each one fails with.
     pub drill: Mutex<(DrillCommand, String)>,
@@ -227,7 +229,8 @@ impl Nodes for FakeNodes {
             pass(1).await;
         }
         let fault = self.fault.lock().clone().filter(|(action, _)| *action == command.action());
-        if let Some((_, status)) = fault {
+        let is_hit = self.fault_name.lock().as_ref().is_none_or(|name| *name == command.name);
+        if let Some((_, status)) = fault.filter(|_| is_hit) {
             return status.map_or(Ok(stream::pending().boxed()), Err);
         }
         let input = input.try_collect::<Vec<_>>().await?.concat();

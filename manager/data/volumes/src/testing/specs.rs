@@ -1,7 +1,7 @@
 //! Services that mount the volume `data`.
 
 use skep_proto::swarmkit::{restart_policy::RestartCondition, task_spec::Runtime};
-pub use skep_test_swarm::{CRASHES, EXITS, MISSING};
+pub use skep_test_swarm::{CRASHES, EXITS, MISSING, STOPS_SLOWLY};
 
 use super::*;
 
@@ -87,6 +87,15 @@ impl Spec {
 
     pub fn image(self, image: &str) -> Spec {
         self.container(|container| container.image = image.into())
+    }
+
+    pub fn grace_period(self, seconds: u64) -> Spec {
+        let period = Duration::from_secs(seconds).try_into().ok();
+        self.container(|container| container.stop_grace_period = period)
+    }
+
+    pub fn stop_signal(self, signal: &str) -> Spec {
+        self.container(|container| container.stop_signal = signal.into())
     }
 
     pub fn volume(self, name: &str) -> Spec {

@@ -5,6 +5,7 @@ mod files;
 mod groups;
 mod host_paths;
 mod identity;
+mod kills;
 mod operations;
 mod stacks;
 

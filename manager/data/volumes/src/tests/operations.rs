@@ -207,3 +207,29 @@ async fn an_export_does_not_abort_a_move_that_is_copying_the_volume() {
     assert_refused(exported.map(drop), "a backup or a move is copying it");
     swarm.assert_end(Phase::Done, "", "node2").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_names_the_volume_whose_copy_has_failed_for_good() {
+    for (action, status, expected) in [
+        (Action::Begin, Some(Status::failed_precondition("no")), "logs"),
+        (Action::Send, Some(Status::failed_precondition("too deep")), "logs"),
+        (Action::SendLast, Some(Status::data_loss("unreadable")), "logs"),
+        (Action::Send, Some(Status::unavailable("away")), ""),
+        (Action::SendLast, None, ""),
+    ] {
+        let swarm = Swarm::with(database()).await;
+        swarm.nodes.disk("node1").others.entry("logs".into()).or_default();
+        *swarm.nodes.fault.lock() = Some((action, status));
+        *swarm.nodes.fault_name.lock() = Some("logs".into());
+        let create = |tx: &mut skep_store::Tx| {
+            let (kind, names) = (volume_operation::Kind::Snapshot, ["data", "logs"]);
+            let mut operation = crate::plan::new(tx, kind, names.map(Into::into).into(), "node1");
+            operation.max_downtime = Duration::from_secs(30).try_into().ok();
+            crate::plan::create(tx, &mut operation)
+        };
+        swarm.store.update(create).await.unwrap();
+
+        let ended = swarm.until(Phase::Done).await;
+        assert_eq!((ended.phase(), &*ended.failed_name), (Phase::Failed, expected), "{ended:?}");
+    }
+}

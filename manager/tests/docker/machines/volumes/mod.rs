@@ -2,6 +2,7 @@
 
 pub mod archives;
 mod identity;
+mod kills;
 mod postgres;
 mod projects;
 pub mod repository;

@@ -1,23 +1,28 @@
 //! The backup policy in a service's labels, for its volumes and host paths.
 
+mod mounts;
+mod unsaved;
+
 use std::{path::Path, time::Duration};
 
 use skep_input::InvalidValue;
 use skep_proto::{
-    local_data::{is_disposable, is_local_data},
+    local_data::is_disposable,
     skep::{DrillOptions, backup_run::Mode},
-    swarmkit::{Annotations, Mount, Service, ServiceSpec, TaskSpec, mount::Type, service_spec},
+    swarmkit::{Annotations, Service, ServiceSpec, TaskSpec, service_spec},
 };
 
+pub use self::{
+    mounts::{Obstacle, Storage, WrittenData, all_data, written_data},
+    unsaved::{CANNOT_SAVE, Unsaved},
+};
 use crate::{
     cron::has_cronjob_labels,
-    data_names,
     databases::Database,
-    host_paths,
     labels::{self, InvalidLabel},
     quote::shown,
     settings::ServiceSettings,
-    volumes::{self, mounts, spec_name},
+    volumes::spec_name,
 };
 
 /// The labels whose values are commands, which may have passwords.
@@ -67,7 +72,8 @@ pub struct BackupPolicy {
     saves_files: bool,
 }
 
-/// The data of one task, sorted by how a policy backs it up. The texts are [`data_names`].
+/// The data of one task, sorted by how a policy backs it up. The texts are
+/// [data names](crate::data_names).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// The data that is backed up as files.
@@ -78,14 +84,16 @@ pub struct Selection {
     pub uncertain: Vec<String>,
     /// Left out on purpose.
     pub declined: Vec<String>,
+    /// The dumped and uncertain data that can be saved as files while no task can make a dump.
+    pub dump_files: Vec<String>,
+    dump_name: Option<String>,
 }
 
 impl Selection {
     /// Returns the name under which the dump is stored: that of its first volume, or else of its
-    /// first host path.
+    /// first host path. A volume counts even if it binds a host path.
     pub fn dump_name(&self) -> Option<&String> {
-        let candidates = self.dumped.iter().chain(&self.uncertain);
-        candidates.min_by_key(|name| data_names::path(name).is_some())
+        self.dump_name.as_ref()
     }
 }
 
@@ -117,9 +125,13 @@ impl BackupPolicy {
         let mut policy = settings.policy_in(Some(Mode::Pause)).ok()??;
         // Another host path can be huge, and may have backups of its own.
         let folder = labels::text(spec, labels::PROJECT_FOLDER);
-        policy.selected.retain(|source| {
-            !source.starts_with('/') || folder.is_some_and(|it| Path::new(source).starts_with(it))
+        let mut saved = all_data(spec.task.as_deref(), spec_name(spec), 1);
+        saved.retain(|data| match data.storage {
+            Storage::Volume => true,
+            Storage::HostPath(path) => folder.is_some_and(|it| Path::new(path).starts_with(it)),
+            Storage::Unsupported(_) => false,
         });
+        policy.selected.retain(|source| saved.iter().any(|data| data.source() == source));
         policy.is_default = true;
         Some(policy).filter(|policy| !policy.selected.is_empty())
     }
@@ -134,62 +146,35 @@ impl BackupPolicy {
     /// data that the current spec lacks. That data is left out, because access was checked only for
     /// the current spec.
     pub fn select(&self, task: Option<&TaskSpec>, service: &str, slot: u64) -> Selection {
-        let mut written = written_data(task, service, slot);
+        let mut written = all_data(task, service, slot);
         written.sort_by_key(|data| self.selected.iter().position(|source| source == data.source()));
         written.dedup_by(|next, kept| next.name == kept.name);
+
         let mut selection = Selection::default();
-        for data in written {
+        let (mut dumped, mut uncertain) = (Vec::new(), Vec::new());
+        for data in &written {
             let is_among = |sources: &[String]| sources.iter().any(|one| one == data.source());
-            let list = if is_among(&self.dumped) {
-                &mut selection.dumped
-            } else if !is_among(&self.selected) && self.is_default {
-                continue;
+            if is_among(&self.dumped) {
+                dumped.push(data);
             } else if !is_among(&self.selected) {
-                &mut selection.declined
-            } else if self.saves_files {
-                &mut selection.files
-            } else {
-                &mut selection.uncertain
-            };
-            list.push(data.name);
+                selection.declined.extend((!self.is_default).then(|| data.name.clone()));
+            } else if self.saves_files && data.obstacle().is_none() {
+                selection.files.push(data.name.clone());
+            } else if !self.saves_files && data.can_have_backup() {
+                uncertain.push(data);
+            }
         }
+
+        let name = |data: &&WrittenData<'_>| data.name.clone();
+        let covered = || dumped.iter().chain(&uncertain);
+        let first_volume = covered().find_map(|data| data.volume.clone());
+        selection.dump_name = first_volume.or_else(|| covered().next().map(name));
+        selection.dump_files =
+            covered().filter(|data| data.obstacle().is_none()).map(name).collect();
+        selection.dumped = dumped.iter().map(name).collect();
+        selection.uncertain = uncertain.iter().map(name).collect();
         selection
     }
-}
-
-/// A writable mount of a named local volume, or of a host path with data.
-pub struct WrittenData<'s> {
-    /// See [`data_names`].
-    pub name: String,
-    mount: &'s Mount,
-}
-
-impl WrittenData<'_> {
-    fn source(&self) -> &str {
-        &self.mount.source
-    }
-
-    fn target(&self) -> &str {
-        self.mount.target.trim_end_matches('/')
-    }
-}
-
-/// Returns the volumes and host paths that a task writes and that can be backed up.
-pub fn written_data<'s>(
-    task: Option<&'s TaskSpec>,
-    service: &str,
-    slot: u64,
-) -> Vec<WrittenData<'s>> {
-    let name = |mount: &Mount| {
-        if mount.r#type() != Type::Bind {
-            return volumes::name(mount, service, slot);
-        }
-        let is_data = !host_paths::is_of_system(&mount.source) && !mount.source.contains("{{");
-        let name = data_names::of_path(service, &mount.source);
-        (is_data && data_names::path(&name).is_some()).then_some(name)
-    };
-    let writable = mounts(task).iter().filter(|mount| !mount.readonly && is_local_data(mount));
-    writable.filter_map(|mount| Some(WrittenData { name: name(mount)?, mount })).collect()
 }
 
 impl ServiceSettings<'_> {
@@ -211,7 +196,7 @@ impl ServiceSettings<'_> {
     }
 
     /// Parses the backup policy, except for its schedule. Returns `None` if the labels ask for no
-    /// backups.
+    /// backups, or only for files that cannot be saved.
     pub(crate) fn backup_policy(&self) -> Result<Option<BackupPolicy>, InvalidLabel> {
         self.policy_in(self.backup_mode())
     }
@@ -247,7 +232,9 @@ impl ServiceSettings<'_> {
         self.check_backup_service()?;
         self.check_dump_labels(mode, &drill_schedule)?;
 
-        let written = written_data(self.spec.task.as_deref(), spec_name(self.spec), 1);
+        let all = all_data(self.spec.task.as_deref(), spec_name(self.spec), 1);
+        let (written, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(WrittenData::can_have_backup);
         if written.is_empty() {
             return Err(self.volume_backup.invalid(
                 "the service has no writable local volume with a fixed name, and no writable host \
@@ -270,6 +257,16 @@ impl ServiceSettings<'_> {
         let is_single = written.iter().all(|data| data.name == written[0].name);
         if !saves_files && (is_single || !only.is_empty()) {
             dumped.clone_from(&selected);
+        }
+        // Only the label `only` declines a mount that no backup can have.
+        if only.is_empty() {
+            selected.extend(others.iter().map(|data| data.source().to_owned()));
+        }
+        let has_files = written.iter().any(|data| {
+            data.obstacle().is_none() && selected.iter().any(|source| source == data.source())
+        });
+        if mode != Mode::Command && !has_files {
+            return Ok(None);
         }
         Ok(Some(BackupPolicy {
             mode,
@@ -372,28 +369,6 @@ pub fn is_declined(spec: &ServiceSpec) -> bool {
     settings.volume_backup.get() == Some(None)
         || settings.backup.get() == Some(true)
         || is_disposable(spec.annotations.as_ref())
-}
-
-/// Returns the host paths that a service of a project writes to, and that are saved only with a
-/// label which it lacks.
-pub fn unsaved_host_paths(spec: &ServiceSpec) -> Vec<&str> {
-    let settings = ServiceSettings::of(spec);
-    let is_replicated = matches!(spec.mode, Some(service_spec::Mode::Replicated(_)));
-    if settings.compose.get() != Some(true)
-        || !is_replicated
-        || settings.backup_mode().is_some()
-        || is_declined(spec)
-    {
-        return Vec::new();
-    }
-    let saved =
-        BackupPolicy::with_repository(spec).map(|policy| policy.selected).unwrap_or_default();
-    let written = written_data(spec.task.as_deref(), spec_name(spec), 1).into_iter();
-    let sources = written.map(|data| data.mount).filter(|mount| mount.r#type() == Type::Bind);
-    sources
-        .map(|mount| mount.source.as_str())
-        .filter(|path| !saved.iter().any(|it| it == path))
-        .collect()
 }
 
 /// Parses `skep.volume-backup`; `None` stands for `off`.

@@ -35,11 +35,16 @@ pub fn is_volume(name: &str) -> bool {
     service(name).is_none()
 }
 
-/// Returns the host path in a data name, provided that it is absolute, is not `/`, and has no `..`.
+/// Returns the host path in a data name, provided that it is [plain](is_plain_path).
 pub fn path(name: &str) -> Option<&Path> {
     let path = Path::new(name.split_once(':').filter(|(service, _)| is_valid_name(service))?.1);
-    let is_plain = path.components().all(|part| part != Component::ParentDir);
-    (path.is_absolute() && path.parent().is_some() && is_plain).then_some(path)
+    is_plain_path(path).then_some(path)
+}
+
+/// Whether a data name can have this path: it is absolute, is not `/`, and has no `..`.
+pub fn is_plain_path(path: &Path) -> bool {
+    let is_direct = path.components().all(|part| part != Component::ParentDir);
+    path.is_absolute() && path.parent().is_some() && is_direct
 }
 
 /// Whether the name is that of a host path that has this one, or is it.

@@ -11,7 +11,7 @@ use crate::{
     holder::Fields,
     labels::{self, COMPOSE},
     task::state,
-    volumes::mounts,
+    volumes::{driver_option, mounts},
 };
 
 /// Host paths that are assumed to exist on every node, so no node is asked whether it has them.
@@ -103,14 +103,19 @@ pub fn is_of_system(path: &str) -> bool {
         || SYSTEM_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder))
 }
 
+/// Whether a path of the system has files that outlast a reboot, and that a task may write.
+pub fn is_system_data(path: &str) -> bool {
+    ["/", "/etc", "/var/log"].iter().any(|folder| Path::new(folder) == Path::new(path))
+        || Path::new(path).starts_with("/var/lib/docker") && !path.ends_with(".sock")
+}
+
 /// Returns the host path of a bind mount, or of a local volume that binds one.
 pub fn source(mount: &Mount) -> Option<&str> {
     if mount.r#type() == Type::Bind {
         return Some(&mount.source);
     }
-    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
-    let is_bind = is_local_data(mount) && binds_device(options.get("o")?);
-    options.get("device").filter(|_| is_bind).map(String::as_str)
+    let is_bind = is_local_data(mount) && binds_device(driver_option(mount, "o")?);
+    driver_option(mount, "device").filter(|_| is_bind)
 }
 
 /// Whether the option `o` of the `local` driver makes a volume a bind mount of its `device`.

@@ -2,10 +2,10 @@
 
 use skep_proto::{
     local_data::is_local_data,
-    swarmkit::{Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode},
+    swarmkit::{Driver, Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode},
 };
 
-use crate::data_names;
+use crate::{data_names, host_paths};
 
 /// Label of a task that must stop and release its volumes. The value says for what.
 pub const STOP_LABEL: &str = "skep.stopped-for";
@@ -17,6 +17,15 @@ pub struct Mounted {
     pub name: String,
     /// Whether the task can only read it.
     pub is_read_only: bool,
+}
+
+/// A host path that a task mounts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bind<'t> {
+    /// The path as it is written in the mount.
+    pub path: &'t str,
+    /// Whether the task can keep data there.
+    pub is_written: bool,
 }
 
 /// Returns the local volumes that a task mounts.
@@ -37,21 +46,39 @@ pub fn mounts_any(task: &Task, names: &[String]) -> bool {
 
 /// Whether the name is that of a host path, and the task mounts it or a part of it.
 pub fn mounts_path(task: &Task, name: &str) -> bool {
-    binds(task).any(|mount| data_names::contains(name, &mount.source))
+    binds(task).any(|bind| data_names::contains(name, bind.path))
 }
 
-/// Returns the bind mounts of a task.
-pub fn binds(task: &Task) -> impl Iterator<Item = &Mount> {
-    mounts(task.spec.as_deref()).iter().filter(|mount| mount.r#type() == Type::Bind)
+/// Returns the bind mounts of a task, and its volumes that bind a host path.
+pub fn binds(task: &Task) -> impl Iterator<Item = Bind<'_>> {
+    mounts(task.spec.as_deref()).iter().filter_map(|mount| {
+        let is_written = is_local_data(mount) && is_writable(mount);
+        Some(Bind { path: host_paths::source(mount)?, is_written })
+    })
 }
 
 /// Whether the task creates this volume with options, such as a device that has the data.
 pub fn has_driver_options(task: &Task, volume: &str) -> bool {
     mounts(task.spec.as_deref()).iter().any(|mount| {
-        let driver = mount.volume_options.as_ref().and_then(|all| all.driver_config.as_ref());
-        driver.is_some_and(|driver| !driver.options.is_empty())
+        driver(mount).is_some_and(|driver| !driver.options.is_empty())
             && name(mount, service_name(task), task.slot).is_some_and(|name| name == volume)
     })
+}
+
+/// Returns the driver with which an engine creates the volume, if the mount names one.
+pub fn driver(mount: &Mount) -> Option<&Driver> {
+    mount.volume_options.as_ref()?.driver_config.as_ref()
+}
+
+/// Returns an option of the volume's driver.
+pub fn driver_option<'m>(mount: &'m Mount, key: &str) -> Option<&'m str> {
+    driver(mount)?.options.get(key).map(String::as_str)
+}
+
+/// Whether neither the mount nor the options of its volume make it read-only.
+pub fn is_writable(mount: &Mount) -> bool {
+    let mut options = driver_option(mount, "o").unwrap_or_default().split(',').map(str::trim);
+    !mount.readonly && options.rfind(|option| matches!(*option, "ro" | "rw")) != Some("ro")
 }
 
 /// Returns the slots of a service at its present size. A service that is scaled to 0 still has its

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
-    backups::BackupPolicy,
+    backups::{BackupPolicy, Unsaved},
     cluster,
     constraint::Constraints,
     data_group::DataGroup,
@@ -14,10 +14,13 @@ use skep_objects::{
 };
 use skep_proto::{
     local_data::spec_needs_local_data,
-    skep::VolumePin,
+    skep::{BackupFailure, BackupStatus, VolumePin, backup_run::Kind},
     swarmkit::{Node, Service, ServiceSpec, Volume, service_spec::Mode},
 };
-use skep_records::backups::repository;
+use skep_records::{
+    backups::{repository, status_key},
+    get_readable,
+};
 use skep_store::{By, Tables};
 
 use crate::{DataWait, pins};
@@ -78,15 +81,25 @@ impl<'a> DataWarnings<'a> {
         if BackupPolicy::of_spec(spec).is_some() && matches!(repository(self.tables), Ok(None)) {
             warnings.push(NO_REPOSITORY.to_owned());
         }
-        let unsaved = skep_objects::backups::unsaved_host_paths(spec);
-        if !unsaved.is_empty() && matches!(repository(self.tables), Ok(Some(_))) {
-            warnings.push(format!(
-                "the backups leave out {}; give the service the label skep.volume-backup, with the \
-                 value pause, files or off",
-                unsaved.join(", ")
-            ));
+        if matches!(repository(self.tables), Ok(Some(_))) {
+            warnings.extend(Unsaved::of(spec).warnings());
+            warnings.extend(self.left_out(spec));
         }
         warnings
+    }
+
+    /// Names the volumes that the last backup has left out. Only a node knows the options of an
+    /// external volume, so nothing shows earlier that it cannot be saved.
+    fn left_out(&self, spec: &ServiceSpec) -> Option<String> {
+        let policy = BackupPolicy::with_repository(spec)?;
+        let mut names = policy.select(spec.task.as_deref(), spec_name(spec), 1).files;
+        names.retain(|name| {
+            get_readable::<BackupStatus>(self.tables, &status_key(Kind::Volumes, name, 1))
+                .is_some_and(|status| status.failure() == BackupFailure::LeftOut)
+        });
+        (!names.is_empty()).then(|| {
+            format!("the last backup has left out {}; see 'skep backup status'", names.join(", "))
+        })
     }
 
     fn of_pinned(&self, spec: &ServiceSpec, name: &str) -> Option<String> {

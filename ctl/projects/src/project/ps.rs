@@ -18,15 +18,15 @@ use skep_ctl_operations::{
 use skep_ctl_services::service::old_images::OldImages;
 use skep_objects::{
     auto_update::has_data,
-    backups::{is_declined, unsaved_host_paths},
+    backups::{Unsaved, WrittenData, is_declined},
     containers::is_running,
     service::is_job,
 };
 use skep_proto::{
     skep::{
-        BackupStatus, HealthVerdict, ListServiceHealthRequest, ListServiceHealthResponse,
-        ServiceHealth, SiteHealth, backup_run::Kind, backup_status::Verdict, health_verdict,
-        service_health::Level,
+        BackupFailure, BackupStatus, HealthVerdict, ListServiceHealthRequest,
+        ListServiceHealthResponse, ServiceHealth, SiteHealth, backup_run::Kind,
+        backup_status::Verdict, health_verdict, service_health::Level,
     },
     swarmkit::{PortConfig, Service, Task, list_tasks_request::Filters},
 };
@@ -73,7 +73,7 @@ impl Ps {
         )?;
         let names = Names::of_tasks(connection, &tasks).await?;
         // Without a repository, the call fails.
-        let backups = repository::summary(connection).await.unwrap_or_default().statuses;
+        let backups = repository::summary(connection).await.ok().map(|summary| summary.statuses);
         let row = |service: &Service| {
             let health = health.services.iter().find(|health| health.service_id == service.id);
             let health = health.cloned().unwrap_or_default();
@@ -94,7 +94,7 @@ impl Ps {
                 "Nodes": nodes(service, &tasks, &names),
                 "Ports": shown_ports(service),
                 "Sites": Vec::from_iter(health.sites.iter().map(site)).join(", "),
-                "Backup": backup(service, &backups),
+                "Backup": backup(service, backups.as_deref()),
                 "Updates": health.updates,
             })
         };
@@ -197,19 +197,26 @@ fn site(site: &SiteHealth) -> String {
 }
 
 /// Describes the worst state among the service's backups or, if all are fine, the age of the
-/// oldest.
-fn backup(service: &Service, statuses: &[BackupStatus]) -> String {
+/// oldest. Also names the data that they lack. `statuses` is `None` without a repository.
+fn backup(service: &Service, statuses: Option<&[BackupStatus]>) -> String {
+    let Some(spec) = &service.spec else { return String::new() };
     let own = statuses
-        .iter()
+        .into_iter()
+        .flatten()
         .filter(|status| status.kind() == Kind::Volumes && status.service_name == service.name());
-    let worst = own.max_by_key(|status| (status.verdict(), -status.succeeded_at));
-    let needs_one = service.spec.as_ref().is_some_and(|spec| has_data(spec) && !is_declined(spec));
-    let state = match worst {
+    let left_out = own.clone().filter(|status| status.failure() == BackupFailure::LeftOut);
+    let mut unsaved = Vec::from_iter(left_out.map(|status| one_line(&status.volume)));
+    if statuses.is_some() {
+        unsaved.extend(Unsaved::of(spec).data.iter().map(WrittenData::short_name));
+    }
+    let unsaved = unsaved.join(", ");
+
+    let state = match own.max_by_key(|status| (status.verdict(), -status.succeeded_at)) {
         Some(status) if status.verdict() == Verdict::Ok => age(status.succeeded_at),
         Some(status) => status.verdict().word().to_owned(),
-        None if needs_one => return "none".to_owned(),
+        None if !unsaved.is_empty() => return format!("not saved: {unsaved}"),
+        None if has_data(spec) && !is_declined(spec) => return "none".to_owned(),
         None => return String::new(),
     };
-    let unsaved = service.spec.as_ref().map(unsaved_host_paths).unwrap_or_default();
-    if unsaved.is_empty() { state } else { format!("{state}, without {}", unsaved.join(", ")) }
+    if unsaved.is_empty() { state } else { format!("{state}, without {unsaved}") }
 }

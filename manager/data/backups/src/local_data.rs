@@ -1,20 +1,19 @@
-//! The list of all data that tasks keep on nodes, and whether backups have it. Pure.
+//! The list of all data that tasks write, and whether backups have it. Pure.
 
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    backups::{BackupPolicy, is_declined, written_data},
+    backups::{BackupPolicy, Obstacle, Storage, all_data, is_declined},
     containers::{service, tasks_of},
     data_names, names,
     node::machines,
     service::{is_global, is_job},
     task::is_alive,
-    volumes::{Mounted, is_per_task, mounts, of_slot, slots},
+    volumes::{Mounted, of_slot, slots},
 };
 use skep_placement::pinned_data;
 use skep_proto::{
     ids::NodeId,
-    local_data::is_local_data,
     skep::{
         LocalData, LocalVolume,
         local_data::{Coverage, Kind},
@@ -33,23 +32,28 @@ use crate::sources::{self, Source};
 /// The maximum number of a service's slots that are searched for a volume.
 const SLOTS_MAX: usize = 100;
 
-/// Volumes with data, written host paths and anonymous volumes. `listed` has all volumes.
+/// Lists the volumes with data, and all other mounts with lasting data. `listed` has all volumes.
 pub fn all(tables: &Tables, samples: &Samples, listed: &[LocalVolume]) -> Vec<LocalData> {
     let mut all = Vec::from_iter(listed.iter().filter_map(|volume| of_volume(tables, volume)));
     let sources = std::cell::LazyCell::new(|| sources::all(tables));
     // Jobs and global services cannot have the label.
     for service in tables.all::<Service>().filter(|one| !is_job(one) && !is_global(one)) {
         let Some(spec) = &service.spec else { continue };
-        let written = written_data(spec.task.as_deref(), names::service(service), 1);
-        for name in written.into_iter().map(|data| data.name) {
-            if !data_names::is_volume(&name) {
-                let coverage = of_path(tables, &sources, service, &name);
-                all.push(item(name, Kind::HostPath, coverage, service));
-            }
+        for data in all_data(spec.task.as_deref(), names::service(service), 1) {
+            let kind = match data.storage {
+                // The list of volumes has it, with the report of its node.
+                Storage::Volume => continue,
+                Storage::Unsupported(Obstacle::Anonymous) => Kind::Anonymous,
+                _ if data_names::is_volume(&data.name) => Kind::Volume,
+                _ => Kind::HostPath,
+            };
+            let coverage = match kind {
+                Kind::Anonymous if leaves_out(spec, &data.name) => Coverage::Declined,
+                Kind::Anonymous => Coverage::NotSaved,
+                _ => of_mount(tables, &sources, service, &data.name),
+            };
+            all.push(item(data.name, kind, coverage, service));
         }
-        let mounts = mounts(spec.task.as_deref()).iter();
-        let per_task = mounts.filter(|mount| is_per_task(mount) && is_local_data(mount));
-        all.extend(per_task.map(|mount| of_anonymous(service, &mount.target)));
     }
     let declared = machines(tables).flat_map(|node| anonymous::on_node(tables, samples, node));
     all.extend(declared.map(|data| of_anonymous(data.service, data.path)));
@@ -70,7 +74,8 @@ fn of_anonymous(service: &Service, target: &str) -> LocalData {
     item(data_names::of_path(names::service(service), target), Kind::Anonymous, coverage, service)
 }
 
-fn of_path(tables: &Tables, sources: &[Source], service: &Service, name: &str) -> Coverage {
+/// Returns the coverage of a host path, or of a volume whose files cannot be saved.
+fn of_mount(tables: &Tables, sources: &[Source], service: &Service, name: &str) -> Coverage {
     let selection = service.spec.as_ref().and_then(|spec| {
         Some(policy(tables, service)?.select(spec.task.as_deref(), names::service(service), 1))
     });

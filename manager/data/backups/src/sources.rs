@@ -131,6 +131,16 @@ pub fn stack<'t>(tables: &'t Tables, service_name: &str) -> &'t str {
     containers::service(tables, service_name).and_then(labels::stack).unwrap_or_default()
 }
 
+/// Whether a status is of data that the dump of its service covers, or is that of the dump. The
+/// data is saved under one name while the service runs, and under others while it is stopped.
+pub fn is_of_dump(tables: &Tables, status: &BackupStatus) -> bool {
+    let Some(service) = containers::service(tables, &status.service_name) else { return false };
+    policy(tables, service).is_some_and(|policy| {
+        let selection = policy.select(service.task_spec(), &status.service_name, status.slot);
+        selection.dumped.iter().chain(selection.dump_name()).any(|name| *name == status.volume)
+    })
+}
+
 /// Identifies the data, whichever service names it.
 fn key(run: &BackupRun, volume: &RunVolume) -> (String, String) {
     match data_names::path(&volume.name) {
@@ -228,9 +238,7 @@ fn of_user(tables: &Tables, user: User, policy: &BackupPolicy) -> Option<Source>
     let (mode, mut names) = match policy.mode {
         // No task can make a dump, but the files have the writes since the last one. The pause
         // only matters if the service starts meanwhile.
-        Mode::Command if is_stopped => {
-            (Mode::Pause, Vec::from_iter(selection.dumped.iter().chain(&selection.uncertain)))
-        }
+        Mode::Command if is_stopped => (Mode::Pause, Vec::from_iter(&selection.dump_files)),
         Mode::Command => (Mode::Command, vec![selection.dump_name()?]),
         mode => (mode, Vec::new()),
     };

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    backups::all_data,
     containers::tasks_of,
     data_names, host_paths, names,
     node::{machines, runs_tasks},
@@ -128,15 +129,17 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
     };
     for user in users.iter().copied().filter(|_| !volume.is_old) {
         let Some(selection) = user.selection() else { continue };
-        if selection.files.contains(&volume.name) {
-            last = last_of(&volume.name, slot).or(last);
-        } else if selection.dumped.contains(&volume.name) {
+        let name = &saved_name(user, volume);
+        if selection.files.contains(name) {
+            let slot = if *name == volume.name { slot } else { user.task.slot.max(1) };
+            last = last_of(name, slot).or(last);
+        } else if selection.dumped.contains(name) {
             let filed = selection.dump_name().and_then(|name| last_of(name, slot));
             let apart = last_of(&data_names::of_dump(user.name()), user.task.slot);
             last = filed.into_iter().chain(apart).max_by_key(|last| last.created_at).or(last);
         } else {
             // A dump that is only filed under the volume may not have its data.
-            let is_uncertain = selection.uncertain.contains(&volume.name);
+            let is_uncertain = selection.uncertain.contains(name);
             last.take_if(|last| is_uncertain && last.kind() == backup::Kind::Dump);
             continue;
         }
@@ -146,6 +149,16 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
     volume.last_backup_at = times.chain(saved_at).max_by_key(|time| time.seconds);
     volume.backup_names = service_names(backups.chain(labelled));
     volume.service_names = service_names(users.iter().copied());
+}
+
+/// Returns the name under which a user's backups have the data of a volume: that of the host path
+/// that it binds, or else its own. A volume with a mark has its own data, whatever the spec says.
+fn saved_name(user: &User, volume: &LocalVolume) -> String {
+    let data = volume.pin.as_ref().and_then(|pin| pin.data.as_ref());
+    let has_mark = data.is_some_and(|data| !data.id.is_empty());
+    let mut written = all_data(user.task.spec.as_deref(), user.name(), user.task.slot).into_iter();
+    let found = written.find(|data| !has_mark && data.volume.as_ref() == Some(&volume.name));
+    found.map_or_else(|| volume.name.clone(), |data| data.name)
 }
 
 /// Whether the last good run of a job was on a node whose data has not moved here.

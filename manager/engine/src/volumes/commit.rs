@@ -33,7 +33,12 @@ impl Volumes {
             transfer => transfer?,
         };
         self.check_stopped(&name).await?;
-        if skep_objects::data_names::path(&name).is_some() {
+        if let Some(path) = skep_objects::data_names::path(&name) {
+            // While any container runs on such a volume, even to read, the engine keeps the old
+            // folder mounted and gives it to the new tasks.
+            for volume in self.docker.bound_volumes(path).await? {
+                self.check_stopped(&volume).await?;
+            }
             return self.commit_path(transfer, transfer_id).await;
         }
         let (is_open, restored) = match &*transfer.incoming.lock().await {

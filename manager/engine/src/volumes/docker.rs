@@ -23,6 +23,7 @@ use skep_engine_api::server::{
 use skep_objects::{
     data_names,
     holder::{HELD_BY_LABEL, is_mount_of_holder},
+    host_paths::binds_device,
 };
 use skep_proto::skep::ImageVolumes;
 use tonic::Status;
@@ -60,6 +61,15 @@ impl Volume {
                 return Ok(&self.mountpoint);
             };
         Err(Status::failed_precondition(format!("volume {} {why}", self.name)))
+    }
+
+    /// Returns the host path that the volume binds, if it binds one.
+    fn bound_path(&self) -> Option<&Path> {
+        let options = self.options.as_ref().filter(|_| self.driver == "local")?;
+        options
+            .get("device")
+            .filter(|_| options.get("o").is_some_and(|o| binds_device(o)))
+            .map(Path::new)
     }
 
     /// Returns whether the data is on this machine: the driver is `local`, and the `type` option
@@ -189,15 +199,28 @@ impl Docker {
         let Some(path) = data_names::path(name).map(Path::to_owned) else {
             return self.containers_with(&json!({ "volume": [name] })).await;
         };
+        let bound = self.bound_volumes(&path).await?;
         let mut all = self.containers_with(&json!({})).await?;
         blocking(move || {
-            let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
             let path = resolved(&path);
             all.retain(|container| {
                 let mut written = container.mounts.iter().flatten().filter(|all| all.is_writable);
-                written.any(|mount| resolved(&mount.source).starts_with(&path))
+                written.any(|mount| {
+                    bound.contains(&mount.name) || resolved(&mount.source).starts_with(&path)
+                })
             });
             Ok(all)
+        })
+        .await
+    }
+
+    /// Returns the names of the volumes that bind the host path, or a part of it.
+    pub async fn bound_volumes(&self, path: &Path) -> Result<Vec<String>, Status> {
+        let (mut volumes, path) = (self.volumes().await?, path.to_owned());
+        blocking(move || {
+            let path = resolved(&path);
+            volumes.retain(|it| it.bound_path().is_some_and(|it| resolved(it).starts_with(&path)));
+            Ok(volumes.into_iter().map(|volume| volume.name).collect())
         })
         .await
     }
@@ -314,6 +337,10 @@ impl Docker {
         let json = self.0.call(request, TIMEOUT).await.map_err(failed)?;
         serde_json::from_slice(&json).map_err(|error| Status::internal(error.to_string()))
     }
+}
+
+fn resolved(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
 /// Generates a random name for one of Skep's own volumes.

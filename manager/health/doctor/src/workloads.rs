@@ -7,6 +7,7 @@ use skep_cron::Policy;
 use skep_diagnosis::{ActionKind, Finding, Id, Risk, Severity, title};
 use skep_docker_json::words::capitalized;
 use skep_objects::{
+    backups::CANNOT_SAVE,
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
     labels, names,
@@ -167,8 +168,8 @@ pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let Some(spec) = &service.spec else { return Vec::new() };
         let mut warnings = notes::warnings(tables, &data, spec);
-        // This one has a finding of its own.
-        warnings.retain(|warning| warning != NO_REPOSITORY);
+        // These have findings of their own.
+        warnings.retain(|warning| warning != NO_REPOSITORY && !warning.starts_with(CANNOT_SAVE));
         if obeys_cronjobs
             && has_cronjob_labels(spec)
             && let Err(invalid) = Policy::of_cronjob(spec)

@@ -81,7 +81,7 @@ pub(crate) fn hide_foreign_volumes(findings: &mut [DiagnosisFinding], scope: &Sc
         visible.extend(planned.chain(mounted).map(|volume| volume.name));
         let name = skep_objects::names::service(service);
         let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-        let written = skep_objects::backups::written_data(task, name, 1);
+        let written = skep_objects::backups::all_data(task, name, 1);
         visible.extend(written.into_iter().map(|data| data.name));
         visible.insert(data_names::of_dump(name));
     }

@@ -1,3 +1,5 @@
+mod mounts;
+
 use skep_proto::swarmkit::{
     Annotations, ContainerSpec, Mount, ReplicatedService, mount::Type, task_spec::Runtime,
 };

@@ -7,7 +7,7 @@ use skep_objects::{
     data_group::DataGroup,
     data_names,
     host_paths::{self, is_of_system},
-    volumes::{binds, mounts, mounts_path, spec_name},
+    volumes::{self, binds, mounts, mounts_path, spec_name},
 };
 use skep_proto::{
     ids::NodeId,
@@ -15,16 +15,16 @@ use skep_proto::{
         StickySlot, VolumeOperation,
         volume_operation::{Kind, Phase},
     },
-    swarmkit::{Service, ServiceSpec, Task, mount::Type},
+    swarmkit::{Service, ServiceSpec, Task},
 };
-use skep_records::{ReadError, RecordError, volumes::operations};
+use skep_records::{ReadError, RecordError, backups::slot_of, volumes::operations};
 use skep_store::{Tables, Tx};
 
-use crate::{DataWait, sticky_slots};
+use crate::{DataWait, pins, sticky_slots};
 
 /// Checks that no operation needs a host path of the task on this node for itself.
 pub(crate) fn check_lock(tables: &Tables, task: &Task, node: NodeId) -> Result<(), DataWait> {
-    if binds(task).all(|mount| is_of_system(&mount.source)) {
+    if binds(task).all(|bind| is_of_system(bind.path)) {
         return Ok(());
     }
     for operation in operations(tables).into_iter().filter(has_lock) {
@@ -51,6 +51,19 @@ pub fn is_on(tables: &Tables, name: &str, node_id: &str) -> bool {
     slots_on(tables, name, node_id) != Ok(Vec::new())
 }
 
+/// Whether this pinned volume only binds a host path, and so has no data of its own to wait for. A
+/// volume that has had a mark is older than its options, which the engine then ignores.
+pub fn is_bound_volume(tables: &Tables, name: &str, node_id: &str) -> bool {
+    let Ok(Some(pin)) = pins::get(tables, name, node_id) else { return false };
+    let binds_it = |spec: &ServiceSpec| {
+        mounts(spec.task.as_deref()).iter().any(|mount| {
+            host_paths::source(mount).is_some()
+                && volumes::name(mount, spec_name(spec), slot_of(&pin)).as_deref() == Some(name)
+        })
+    };
+    pin.data.as_ref().is_none_or(|data| data.id.is_empty()) && specs(tables).any(binds_it)
+}
+
 /// Moves the slots that need this path to another node. Their tasks then wait until that node has
 /// it. The caller must call [`crate::update_waiting_tasks`].
 pub fn relocate(tx: &mut Tx, name: &str, from: &str, to: NodeId) -> Result<(), RecordError> {
@@ -70,10 +83,9 @@ pub fn relocate(tx: &mut Tx, name: &str, from: &str, to: NodeId) -> Result<(), R
 /// member of its data group.
 fn slots_on(tables: &Tables, name: &str, node_id: &str) -> Result<Vec<StickySlot>, ReadError> {
     let is_owner = |spec: &&ServiceSpec| {
-        let mut binds =
-            mounts(spec.task.as_deref()).iter().filter(|all| all.r#type() == Type::Bind);
+        let mut paths = mounts(spec.task.as_deref()).iter().filter_map(host_paths::source);
         data_names::service(name) == Some(spec_name(spec))
-            && binds.any(|mount| data_names::contains(name, &mount.source))
+            && paths.any(|path| data_names::contains(name, path))
     };
     let Some(owner) = specs(tables).find(is_owner) else { return Ok(Vec::new()) };
     let group = DataGroup::of(owner);

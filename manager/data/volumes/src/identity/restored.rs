@@ -3,6 +3,7 @@
 
 use skep_objects::cluster;
 use skep_placement::{
+    paths::saved::is_bound_volume,
     pinned_data::{RESTORED_LABEL, in_state, is_just_restored},
     pins, update_waiting_tasks,
 };
@@ -53,6 +54,10 @@ async fn prepare_all(store: &Store) -> Result<()> {
 
 fn prepare_pin(tx: &mut Tx, pin: &VolumePin) -> Result<()> {
     let Some(pin) = pins::get(tx, &pin.name, &pin.node_id)? else { return Ok(()) };
+    // A new machine creates such a volume again. Its tasks wait for the host path instead.
+    if is_bound_volume(tx, &pin.name, &pin.node_id) {
+        return Ok(pins::update(tx, &VolumePin { data: None, ..pin })?);
+    }
     let has_skepd = has_skepd(tx, &pin.node_id);
     let data = Some(restored(&pin.data.clone().unwrap_or_default(), has_skepd));
     replace_unstarted_tasks(tx, &pin)?;

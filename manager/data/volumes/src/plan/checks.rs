@@ -14,7 +14,7 @@ use skep_objects::{
 };
 use skep_placement::{copies, existing::nodes_in_use, keeps_its_nodes, pins};
 use skep_proto::{
-    local_data::{is_local_data, needs_local_data},
+    local_data::needs_local_data,
     skep::{VolumeOperation, volume_operation::Kind},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
@@ -123,18 +123,17 @@ fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperati
     let is_stopped_for = |path: &str| {
         operation.volumes.iter().any(|name| skep_objects::data_names::contains(name, path))
     };
-    let written =
-        binds(&user.task).find(|mount| is_local_data(mount) && is_stopped_for(&mount.source));
+    let written = binds(&user.task).find(|bind| bind.is_written && is_stopped_for(bind.path));
     let may_leave = || {
         !is_global(&user.service)
             && !keeps_its_nodes(tables, &user.service)
             && machines(tables).nth(1).is_some()
     };
     match written.filter(|_| may_leave()) {
-        Some(mount) => refuse(format!(
+        Some(bind) => refuse(format!(
             "{} writes to {} too, and could start again on another node; give it the label skep.sticky=true",
             user.name(),
-            bare(&mount.source)
+            bare(bind.path)
         )),
         None => Ok(()),
     }

@@ -2,7 +2,12 @@
 
 use skep_backups::local_data;
 use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
-use skep_objects::{backups::BackupPolicy, containers::service};
+use skep_docker_json::words::capitalized;
+use skep_objects::{
+    backups::{BackupPolicy, Unsaved},
+    containers::service,
+    names::service as service_name,
+};
 use skep_proto::{
     skep::{
         LocalData, LocalVolume,
@@ -18,8 +23,8 @@ use skep_store::Tables;
 use crate::objects;
 
 /// Reports local data without a backup: one finding for data whose backups have ended, one for data
-/// beside a dump, and one for data that never had a backup. Anonymous volumes have findings of
-/// their own.
+/// beside a dump, one for data that never had a backup, and one for each service with mounts that
+/// cannot be saved. Anonymous volumes have findings of their own.
 pub fn without_backup(tables: &Tables, samples: &Samples, listed: &[LocalVolume]) -> Vec<Finding> {
     let mut all = local_data::all(tables, samples, listed);
     all.retain(|data| data.kind() != Kind::Anonymous);
@@ -27,13 +32,40 @@ pub fn without_backup(tables: &Tables, samples: &Samples, listed: &[LocalVolume]
     let has_dump = |data: &&LocalData| {
         users(tables, data).filter_map(BackupPolicy::of).any(|policy| policy.mode == Mode::Command)
     };
-    let (beside_dumps, others): (Vec<_>, Vec<_>) = with(Coverage::NotSaved).partition(has_dump);
+    let (unsupported, others): (Vec<_>, Vec<_>) = with(Coverage::NotSaved)
+        .partition(|data| users(tables, data).any(|user| cannot_save(user, data)));
+    let (beside_dumps, others): (Vec<_>, Vec<_>) = others.into_iter().partition(has_dump);
     let found = [
         no_longer_saved(tables, &Vec::from_iter(with(Coverage::Ended))),
         beside_dump(tables, &beside_dumps),
         never_saved(tables, &others),
     ];
-    found.into_iter().flatten().collect()
+    let of_services =
+        tables.all::<Service>().map(|it| unsupported_mounts(tables, it, &unsupported));
+    found.into_iter().chain(of_services).flatten().collect()
+}
+
+fn cannot_save(service: &Service, data: &LocalData) -> bool {
+    service.spec.as_ref().is_some_and(|spec| {
+        Unsaved::of(spec).data.iter().any(|it| it.name == data.name && it.obstacle().is_some())
+    })
+}
+
+/// Reports those of `all` that this service mounts. Without a repository, nobody expects backups.
+fn unsupported_mounts(tables: &Tables, service: &Service, all: &[&LocalData]) -> Option<Finding> {
+    if all.is_empty() || !matches!(repository(tables), Ok(Some(_))) {
+        return None;
+    }
+    let unsaved = Unsaved::of(service.spec.as_ref()?);
+    let names = unsaved.data.iter().map(|data| &*data.name);
+    let names = Vec::from_iter(names.filter(|name| all.iter().any(|data| data.name == *name)));
+    if names.is_empty() {
+        return None;
+    }
+    let what = format!("service {}: {}", service_name(service), unsaved.obstacles()?);
+    let finding = Finding::warning(Id::BackupMissing, title!("a mount cannot be saved"), what)
+        .quote(&capitalized(&unsaved.advice()));
+    Some(finding.objects(objects::volumes_and_services(names, [service])))
 }
 
 /// Somebody relies on these backups, so their end is as bad as a failure.

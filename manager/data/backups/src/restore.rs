@@ -15,7 +15,7 @@ use skep_objects::{
 };
 use skep_placement::{copies, paths, pinned_data::in_state, pins, update_waiting_tasks};
 use skep_proto::skep::{
-    BackupRun, ResticCommand, VolumeOperation, backup,
+    BackupRun, ResticCommand, VolumeOperation, VolumePin, backup,
     backup_run::Phase,
     pinned_data::State,
     volume_command::Action,
@@ -178,6 +178,11 @@ fn take_from_lost_node(tx: &mut Tx, run: &BackupRun) -> Result<()> {
         let Some(old) = pins::get(tx, name, from_node_id)? else { continue };
         if pins::get(tx, name, node_id)?.is_some() {
             return refuse(format!("volume {name} is already pinned on {}", run.hostname));
+        }
+        // Its data is a host path, for which the tasks wait.
+        if paths::saved::is_bound_volume(tx, name, from_node_id) {
+            pins::relocate(tx, &VolumePin { data: None, ..old }, node_id.parse().ok())?;
+            continue;
         }
         pins::relocate(tx, &old, node_id.parse().ok())?;
         copies::record_old(tx, name, &old.node_id)?;

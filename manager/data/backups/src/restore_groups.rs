@@ -7,6 +7,7 @@ use prost::Message as _;
 use skep_objects::{data_names, node::is_down_or_removed, quote::bare, volumes::mounts_path};
 use skep_placement::{
     existing::{self, Host},
+    paths::saved::is_bound_volume,
     pinned_data::is_wrong,
     pins,
 };
@@ -240,6 +241,8 @@ impl Backups {
                     let volume = RunVolume { name, slot, backup: Some(backup.clone()) };
                     groups.entry(key).or_insert(empty).volumes.push(volume);
                 }
+                // Its data is a host path, which has backups under its own name.
+                None if is_bound_volume(&view, &name, &host.id) => {}
                 None => {
                     let dump = choice.dump_of(&name);
                     if let Some(warning) = without_files(&view, &name, &host, dump) {

@@ -7,9 +7,8 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{data_names, names, node::is_down_or_removed, quote::bare, volumes::binds};
-use skep_placement::pins;
+use skep_placement::{paths::saved::is_bound_volume, pins};
 use skep_proto::{
-    local_data::is_local_data,
     skep::{
         BackupRun, BackupRuns, MoveVolumesRequest, RestoreBackupsRequest, RunVolume,
         VolumeOperation, backup_run::Kind, found_paths::State,
@@ -301,7 +300,7 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     let BackupRun { from_hostname, hostname, .. } = run;
     let Some(from_node_id) = former_node(run) else { return Vec::new() };
     for name in with_companions(tables, &run.names(), from_node_id) {
-        if !run.concerns(&name) {
+        if !run.concerns(&name) && !is_bound_volume(tables, &name, from_node_id) {
             warnings
                 .insert(format!("volume {name} is pinned on {hostname} too, and awaits its data"));
         }
@@ -309,10 +308,9 @@ fn warnings(tables: &Tables, run: &BackupRun) -> Vec<String> {
     for user in users::of_volumes(tables, &run.names(), from_node_id) {
         let is_restored =
             |path: &str| run.names().iter().any(|name| data_names::contains(name, path));
-        let written = binds(&user.task).filter(|mount| is_local_data(mount));
-        for mount in written.filter(|mount| !is_restored(&mount.source)) {
+        for bind in binds(&user.task).filter(|bind| bind.is_written && !is_restored(bind.path)) {
             let service = user.name();
-            let path = bare(&mount.source);
+            let path = bare(bind.path);
             warnings
                 .insert(format!("{service} also writes to {path}, which stays on {from_hostname}"));
         }

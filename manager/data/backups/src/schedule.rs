@@ -373,9 +373,10 @@ fn apply(tx: &mut Tx, plan: &Plan, is_requested: bool) -> Result<Option<BackupRu
 fn is_needed(tables: &Tables, status: &BackupStatus) -> bool {
     let has_result = status.last.is_some() || status.failure() == BackupFailure::Unusable;
     let is_pinned = |name: &String| pins::is_pinned(tables, name);
-    is_pinned(&status.volume)
-        || has_result && service(tables, &status.service_name).is_some()
-        || has_result && status.drilled_volumes.iter().any(is_pinned)
+    let is_in_use = is_pinned(&status.volume)
+        || service(tables, &status.service_name).is_some()
+        || status.drilled_volumes.iter().any(is_pinned);
+    has_result && is_in_use && !sources::is_of_dump(tables, status)
 }
 
 fn end_schedule(tx: &mut Tx, status: &BackupStatus) -> Result<()> {

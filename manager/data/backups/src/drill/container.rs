@@ -4,7 +4,7 @@ use std::path::Path;
 
 use skep_objects::{
     data_names, host_names,
-    host_paths::is_of_system,
+    host_paths::{self, is_of_system},
     one_off::fill_templates,
     quote::bare,
     service::is_being_updated,
@@ -169,8 +169,11 @@ pub fn on_backups(
 fn dumped_paths(user: &User, mounts: &[Mount]) -> Vec<String> {
     let dumped = user.selection().map(|selection| selection.dumped).unwrap_or_default();
     let is_dumped = |mount: &&Mount| {
-        let name = volume_name(mount, user.name(), user.task.slot);
-        dumped.contains(&name.unwrap_or_else(|| data_names::of_path(user.name(), &mount.source)))
+        let name = match host_paths::source(mount) {
+            Some(path) => Some(data_names::of_path(user.name(), path)),
+            None => volume_name(mount, user.name(), user.task.slot),
+        };
+        name.is_some_and(|name| dumped.contains(&name))
     };
     mounts.iter().filter(is_dumped).map(|mount| mount.target.clone()).collect()
 }
@@ -202,26 +205,30 @@ fn isolated(tables: &Tables, user: &User, mount: &Mount, backups: &[Backup]) -> 
     let mut files = backups.iter().filter(|backup| backup.kind() == Kind::Files);
     let is_constant = |name: &str| mount.readonly && !is_written(tables, user, name);
     let empty = as_volume("", String::new());
-    match mount.r#type() {
-        Type::Tmpfs => Some(mount.clone()),
+    let subpath = mount.volume_options.clone().unwrap_or_default().subpath;
+    match (host_paths::source(mount), mount.r#type()) {
+        (_, Type::Tmpfs) => Some(mount.clone()),
         // The sockets and the folders of the system are left out, apart from a few harmless files.
-        Type::Bind if is_of_system(&mount.source) => {
-            let is_harmless = mount.readonly && HARMLESS_PATHS.contains(&&*mount.source);
+        (Some(path), Type::Bind) if is_of_system(path) => {
+            let is_harmless = mount.readonly && HARMLESS_PATHS.contains(&path);
             if is_harmless { Some(mount.clone()) } else { None }
         }
-        Type::Bind => {
+        (Some(path), kind) => {
             // The backup may be of this host path, or of a folder above it.
             for backup in files {
                 if let Some(saved_path) = data_names::path(&backup.volume)
-                    && let Ok(below) = Path::new(&mount.source).strip_prefix(saved_path)
+                    && let Ok(below) = Path::new(path).join(&subpath).strip_prefix(saved_path)
                 {
                     return Some(as_volume(&backup.volume, below.display().to_string()));
                 }
             }
-            let name = data_names::of_path(user.name(), &mount.source);
-            Some(if is_constant(&name) { mount.clone() } else { empty })
+            if is_of_system(path) || !is_constant(&data_names::of_path(user.name(), path)) {
+                return Some(empty);
+            }
+            let volume = volume_name(mount, user.name(), user.task.slot).unwrap_or_default();
+            Some(if kind == Type::Bind { mount.clone() } else { as_volume(&volume, subpath) })
         }
-        Type::Volume => {
+        (None, Type::Volume) => {
             let Some(name) = volume_name(mount, user.name(), user.task.slot) else {
                 return Some(empty);
             };
@@ -229,12 +236,11 @@ fn isolated(tables: &Tables, user: &User, mount: &Mount, backups: &[Backup]) -> 
             // named volume read-only.
             let has_backup = files.any(|backup| backup.volume == name);
             if has_backup || is_constant(&name) {
-                let subpath = mount.volume_options.clone().unwrap_or_default().subpath;
                 return Some(as_volume(&name, subpath));
             }
             Some(empty)
         }
-        Type::Npipe | Type::Cluster => Some(empty),
+        (None, _) => Some(empty),
     }
 }
 
@@ -244,7 +250,7 @@ fn is_written(tables: &Tables, user: &User, name: &str) -> bool {
     users::of_volumes(tables, &[name.to_owned()], &node_id).iter().any(|other| {
         let mut binds = skep_objects::volumes::binds(&other.task);
         other.volumes.iter().any(|volume| volume.name == name && !volume.is_read_only)
-            || binds.any(|mount| !mount.readonly && data_names::contains(name, &mount.source))
+            || binds.any(|bind| bind.is_written && data_names::contains(name, bind.path))
     })
 }
 

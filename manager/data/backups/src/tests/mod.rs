@@ -1,6 +1,7 @@
 //! Backups and restores with the real store, orchestrator and scheduler, in virtual time.
 
 mod backups;
+mod bound_volumes;
 mod copies;
 mod defaults;
 mod doubts;

@@ -1,6 +1,6 @@
 //! Services that mount the volume `data`.
 
-use skep_proto::swarmkit::{restart_policy::RestartCondition, task_spec::Runtime};
+use skep_proto::swarmkit::{Driver, restart_policy::RestartCondition, task_spec::Runtime};
 pub use skep_test_swarm::{CRASHES, EXITS, MISSING};
 
 use super::*;
@@ -105,6 +105,16 @@ impl Spec {
         let options = mount::BindOptions { createmountpoint: true, ..Default::default() };
         self.mount(mount::Type::Bind, path).container(|container| {
             container.mounts.last_mut().unwrap().bind_options = Some(options)
+        })
+    }
+
+    /// A volume of the `local` driver with these options.
+    pub fn volume_with(self, name: &str, options: &[(&str, &str)]) -> Spec {
+        let options = options.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+        let driver_config = Some(Driver { name: "local".into(), options });
+        let options = mount::VolumeOptions { driver_config, ..Default::default() };
+        self.volume(name).container(|container| {
+            container.mounts.last_mut().unwrap().volume_options = Some(options);
         })
     }
 

@@ -1,13 +1,14 @@
 //! Warns of what new specs take away although all their tasks run: host names, data, and updates.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use skep_objects::{
     auto_update::schedule,
+    host_paths,
     https::plain_router_names,
     https_route::{Claim, claims},
     labels::{self, AUTO_UPDATE},
-    volumes::{is_per_task, mounts, spec_name},
+    volumes::{driver_option, is_per_task, mounts, spec_name},
 };
 use skep_proto::swarmkit::{Mount, ServiceSpec, mount::Type};
 
@@ -32,14 +33,18 @@ pub fn of_sites<'s>(
         .then(|| format!("visitors can no longer reach {} after this change", listed(lost, ", ")))
 }
 
-/// Returns a warning for each named volume that `old` writes to and `new` does not mount.
+/// Returns a warning for each named volume that `old` writes to and `new` does not mount, or binds
+/// to another host path.
 pub fn of_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let (service, kept) = (spec_name(new), mounts(new.task.as_deref()));
     let mut warnings = Vec::new();
     for mount in mounts(old.task.as_deref()) {
         let Mount { source, target, .. } = mount;
-        let is_kept = kept.iter().any(|other| other.source == *source);
-        if is_kept || mount.readonly || !is_named_volume(mount) {
+        if mount.readonly || !is_named_volume(mount) {
+            continue;
+        }
+        if let Some(same) = kept.iter().find(|other| other.source == *source) {
+            warnings.extend(ignored_path(service, mount, same));
             continue;
         }
         let successor = kept.iter().find(|other| other.target == *target && is_named_volume(other));
@@ -55,6 +60,18 @@ pub fn of_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// An engine ignores new options for a volume that exists, but backups follow the spec.
+fn ignored_path(service: &str, old: &Mount, new: &Mount) -> Option<String> {
+    let path = host_paths::source(new)?;
+    (driver_option(old, "device").map(Path::new) != Some(Path::new(path))).then(|| {
+        format!(
+            "service {service} does not get {path}, because volume {} keeps the options that it \
+             was created with; give the volume another name, or mount the path itself",
+            new.source
+        )
+    })
 }
 
 /// A warning if only `old` has the label for automatic updates, as after `skep service update`.

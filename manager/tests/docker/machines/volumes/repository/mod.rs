@@ -4,6 +4,7 @@ mod advice;
 mod drills;
 mod faults;
 mod host_paths;
+mod mounts;
 mod pauses;
 mod proxy;
 mod rebuild;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_cron::Schedule;
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, RunVolume,
-    backup_run::{Kind, Mode, Phase},
+    backup_run::{Kind, Phase},
 };
 use skep_records::{
     Typed as _,
@@ -164,12 +164,7 @@ fn record(status: &mut BackupStatus, run: &BackupRun, now: i64) {
         Phase::Done if status.is_damaged => {}
         Phase::Done if is_left_out => {
             fail(status, &left_out::explanation(run).unwrap_or_default(), now);
-            let has_stopped = run.mode() == Mode::Stop;
-            status.set_failure(if has_stopped {
-                BackupFailure::LeftOut
-            } else {
-                BackupFailure::Other
-            });
+            status.set_failure(BackupFailure::LeftOut);
             status.is_error_for_deployers = run.is_message_for_deployers;
             status.killed_digests.clear();
         }

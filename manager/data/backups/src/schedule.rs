@@ -332,18 +332,18 @@ fn advance(status: &mut BackupStatus, plan: &Plan, schedule: &Schedule, now: i64
     }
     status.next_at = schedule.next(status.handled_at).unwrap_or(0);
 
-    let is_retry = is_retry_due(status, now);
+    let is_retry = is_retry_due(status, plan.run.mode(), now);
     let is_after_due_time = schedule.next(status.handled_at - 1) == Some(status.handled_at)
         && now - status.handled_at <= STOP_WINDOW_SECONDS;
     (first_due.is_some() || is_retry) && (plan.run.mode() != Mode::Stop || is_after_due_time)
 }
 
-fn is_retry_due(status: &BackupStatus, now: i64) -> bool {
+fn is_retry_due(status: &BackupStatus, mode: Mode, now: i64) -> bool {
     match status.failure() {
         // Another drill of the same backup would fail too.
         BackupFailure::Unusable => false,
         // The other parts are saved. A retry would stop their tasks again.
-        BackupFailure::LeftOut => false,
+        BackupFailure::LeftOut if mode == Mode::Stop => false,
         // The next dump has the same login.
         BackupFailure::Incomplete => false,
         _ => status.failures > 0 && now - status.failed_at >= retry_delay(status.failures),

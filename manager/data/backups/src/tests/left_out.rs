@@ -80,7 +80,9 @@ impl Nodes for FailsFor {
 }
 
 fn fail_for(swarm: &mut Swarm, action: Action, name: &'static str) {
-    swarm.backups.volumes.nodes = Arc::new(FailsFor { action, name, others: swarm.nodes.clone() });
+    let nodes = Arc::new(FailsFor { action, name, others: swarm.nodes.clone() });
+    swarm.base.volumes.nodes = nodes.clone();
+    swarm.backups.volumes.nodes = nodes;
     swarm.change_leader();
 }
 
@@ -94,6 +96,7 @@ async fn a_part_that_fails_in_any_step_costs_no_other_its_backup() {
         ("pause", Action::Save),
         ("stop", Action::Inspect),
         ("stop", Action::Save),
+        ("stop", Action::Send),
     ] {
         for (failing, saved, expected) in
             [("media", "data", [Ok, Failed]), ("data", "media", [Failed, Ok])]

@@ -9,6 +9,7 @@ mod drills;
 mod dumps;
 mod expiry;
 mod host_paths;
+mod kills;
 mod left_out;
 mod maintenance;
 mod rebuilds;

@@ -5,8 +5,8 @@
 //! ones while the lock exists. So no spec changes, and every end of an operation starts them again.
 //!
 //! `worker` decides whether to try again, `runner` has the order of the steps, `transitions` the
-//! writes, `copy` and `job` the work, `marks` the identity of the data, `kills` finds the tasks that
-//! did not stop in time, and `start` decides whether the tasks are back.
+//! writes, `copy` and `job` the work, `marks` the identity of the data, `kills` finds the tasks
+//! that did not stop in time, and `start` decides whether the tasks are back.
 
 mod copy;
 mod job;

@@ -97,7 +97,11 @@ async fn a_new_leader_sees_the_kill_also_without_a_task_history() {
         swarm.change_leader();
 
         swarm.assert_killed().await;
-        assert_eq!((swarm.starts("db").len(), swarm.tasks("db").len()), (2, 1));
+        assert_eq!(swarm.starts("db").len(), 2);
+
+        // The killed task is deleted with the next one that ends.
+        swarm.create(slow_database().grace_period(20)).await;
+        assert_eq!(swarm.tasks("db").len(), 1);
     }
 }
 

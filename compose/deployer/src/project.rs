@@ -62,7 +62,8 @@ fn has_same_inputs(one: &ProjectRecord, other: &ProjectRecord) -> bool {
 
 /// Removes the record with the stack's history, unless the project has left data.
 pub(crate) fn removal(tables: &Tables, stack: &str) -> Result<Option<Write>, Refused> {
-    let has_data = |record: ProjectRecord| !record.mounts.is_empty();
+    let has_data =
+        |record: ProjectRecord| !record.mounts.is_empty() || !record.external_volumes.is_empty();
     if projects::record(tables, stack)?.is_some_and(has_data) {
         return Ok(None);
     }

@@ -2411,6 +2411,9 @@ pub struct ProjectRecord {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The volumes that the files declare as external. Programs of 0.8 drop this field.
+    #[prost(string, repeated, tag = "20")]
+    pub external_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `ProjectRecord`.
 pub mod project_record {
@@ -10697,7 +10700,7 @@ pub enum BackupFailure {
     AppendOnly = 2,
     /// In a drill, the service did not work on the backup.
     Unusable = 3,
-    /// The run has saved its other data, but not this. A retry would stop tasks again.
+    /// The run has saved its other data, but not this.
     LeftOut = 4,
     /// The dump is saved, but its login could not read all databases.
     Incomplete = 5,

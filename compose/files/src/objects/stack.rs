@@ -34,6 +34,18 @@ pub struct Name {
     pub is_external: bool,
 }
 
+/// Returns the name of the object that is declared as `key`, if it is external.
+pub fn external_name(key: &str, object: &Entry) -> Result<Option<String>, Error> {
+    let Some(external) = object.get("external") else { return Ok(None) };
+    if external.node.as_map().is_none() && !external.boolean()? {
+        return Ok(None);
+    }
+    let given = object.read("name", Entry::owned)?;
+    // An old form: `external: {name: NAME}`.
+    let old = external.read("name", Entry::owned)?;
+    Ok(Some(given.or(old).unwrap_or_else(|| key.to_owned())))
+}
+
 impl Stack<'_> {
     /// Prefixes an object's name with the name of the stack.
     pub fn scoped(&self, name: &str) -> String {
@@ -62,23 +74,11 @@ impl Stack<'_> {
     /// Resolves the name of the object that is declared as `key` in a section such as `networks`.
     /// The object may have no fields.
     pub fn name_of(&self, key: &str, object: Option<&Entry>) -> Result<Name, Error> {
-        let given = object.map(|object| object.read("name", Entry::owned)).transpose()?.flatten();
-        let external = object.and_then(|object| object.get("external"));
-        let Some(external) = external else {
-            return Ok(Name {
-                name: given.unwrap_or_else(|| self.scoped(key)),
-                is_external: false,
-            });
-        };
-        if external.node.as_map().is_none() && !external.boolean()? {
-            return Ok(Name {
-                name: given.unwrap_or_else(|| self.scoped(key)),
-                is_external: false,
-            });
+        if let Some(name) = object.map(|object| external_name(key, object)).transpose()?.flatten() {
+            return Ok(Name { name, is_external: true });
         }
-        // An old form: `external: {name: NAME}`.
-        let old = external.read("name", Entry::owned)?;
-        Ok(Name { name: given.or(old).unwrap_or_else(|| key.to_owned()), is_external: true })
+        let given = object.map(|object| object.read("name", Entry::owned)).transpose()?.flatten();
+        Ok(Name { name: given.unwrap_or_else(|| self.scoped(key)), is_external: false })
     }
 
     /// Looks up an object that a service refers to in a section such as `secrets`. `None` if it has

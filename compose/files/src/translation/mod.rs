@@ -267,6 +267,14 @@ impl ComposeProject {
         self.project.left_out(&self.name).into_iter().collect()
     }
 
+    /// Returns the names of the volumes that the files declare as external, mounted or not.
+    pub fn external_volumes(&self) -> Result<Vec<String>, Error> {
+        let root = Entry::root(&self.project.tree);
+        let Some(volumes) = root.get("volumes") else { return Ok(Vec::new()) };
+        let names = volumes.entries()?.map(|(key, volume)| objects::external_name(key, &volume));
+        names.filter_map(Result::transpose).collect()
+    }
+
     /// Builds the objects, or says all that prevents it.
     pub fn translate(&self, context: &Context) -> Result<Translation, Vec<Error>> {
         let mut report = Report::new(context);
@@ -346,6 +354,7 @@ impl ComposeProject {
         binds::translate(self, stack, &mut drafts, objects, &earlier, context, report);
         objects.seeds.extend(anonymous::adopted_seeds(stack.name, &drafts, context));
         report.record.mounts = earlier.next_mounts(&drafts, &report.paths_of_volumes);
+        report.record.external_volumes = self.external_volumes()?;
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
 
         // Adapt the networks.

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use skep_compose::{is_anonymous_volume, is_path_volume, project_name, service_name};
+use skep_compose::{
+    Search, find_files, is_anonymous_volume, is_path_volume, load_project, project_name,
+    service_name,
+};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
@@ -13,9 +16,11 @@ use skep_ctl_operations::dry_run::DryRun;
 use skep_deployer::content::listed;
 use skep_input::duration::duration;
 use skep_objects::labels::{self, COMPOSE};
+use skep_proto::swarmkit::Service;
 
 use super::{
-    choice::key, files::ProjectOptions, handover::WayBack, stored_project::StoredProject, volumes,
+    choice::key, files::ProjectOptions, handover::WayBack, stored_project::StoredProject,
+    up::use_options_of_adoption, volumes,
 };
 use crate::stack::{files::invalid, list::services, remove::Removal};
 
@@ -80,7 +85,7 @@ impl Down {
         let mut spared = Vec::new();
         if self.volumes {
             volumes::check_removable(&session.connection, &stack).await?;
-            spared = self.spared(&session.connection, &stack).await?;
+            spared = self.spared(&session.connection, &stack, &services).await?;
         }
         let removal = Removal {
             is_dry_run: self.dry_run.is_asked(),
@@ -106,14 +111,43 @@ impl Down {
         Ok(())
     }
 
-    /// Returns the volumes of the project's paths, unless the user wants them removed.
-    async fn spared(&self, connection: &Connection, stack: &str) -> Result<Vec<String>, Failure> {
+    /// Returns the volumes that stay: external ones, those that the project no longer mounts, and
+    /// those of its paths.
+    async fn spared(
+        &self,
+        connection: &Connection,
+        stack: &str,
+        services: &[Service],
+    ) -> Result<Vec<String>, Failure> {
+        let stored_project = StoredProject::read(connection, stack, "").await?;
+        let mut spared = external_in_files(self.project.search(), stack, &stored_project)?;
         let mut names = volumes::list(connection, stack).await?.names;
+        names.retain(|name| !spared.contains(name));
+
+        let known = volumes::of_last_deployment(stack, services, &stored_project);
+        let is_dropped = |name: &&String| !known.contains(*name) && !volumes::is_copy(stack, name);
+        for name in names.iter().filter(is_dropped) {
+            let text = format!(
+                "volume {name} stays, because the last deployment of {stack} does not mount it; see 'skep volume prune --stack {stack}'"
+            );
+            eprintln!("Note: {}", one_line(&text));
+            spared.push(name.clone());
+        }
+
         names.retain(|name| is_path_volume(stack, name));
+        spared.extend(self.spared_paths(names, &stored_project)?);
+        Ok(spared)
+    }
+
+    /// Returns `names`, the volumes of the project's paths, unless the user wants them removed.
+    fn spared_paths(
+        &self,
+        names: Vec<String>,
+        stored_project: &StoredProject,
+    ) -> Result<Vec<String>, Failure> {
         if self.keep_folders || names.is_empty() {
             return Ok(names);
         }
-        let stored_project = StoredProject::read(connection, stack, "").await?;
         let shown = |name: &String| {
             let mounts = stored_project.record().into_iter().flat_map(|record| &record.mounts);
             let own = mounts.filter(|mount| mount.source == *name && !mount.path.is_empty());
@@ -135,6 +169,26 @@ impl Down {
         eprintln!("Note: the data of {paths} stays, as under Compose; --yes removes it too");
         Ok(names)
     }
+}
+
+/// Returns the volumes that the Compose files declare as external, if there are files. These may
+/// be newer than the last deployment.
+fn external_in_files(
+    mut search: Search,
+    stack: &str,
+    stored_project: &StoredProject,
+) -> Result<Vec<String>, Failure> {
+    search.source.stored = stored_project.variables();
+    use_options_of_adoption(&mut search, stored_project);
+    search.name = Some(stack.to_owned());
+    if find_files(&search).is_err() {
+        return Ok(Vec::new());
+    }
+    load_project(&search).and_then(|project| project.external_volumes()).map_err(|error| {
+        Failure::Invalid(one_line(&format!(
+            "cannot tell which volumes are external: {error}; correct that, or run 'skep down --volumes -p {stack}' in a folder without Compose files"
+        )))
+    })
 }
 
 /// A plain `docker compose up` would run on the data from before the first `skep up`.

@@ -338,7 +338,7 @@ pub(super) async fn load_folder(
 
 /// Adds the stored options of an adopted project to `search`, if the command runs on the machine
 /// and in the folder of the adoption. The user then need not repeat the options that Compose had.
-fn use_options_of_adoption(search: &mut Search, stored_project: &StoredProject) {
+pub(super) fn use_options_of_adoption(search: &mut Search, stored_project: &StoredProject) {
     let Some(record) = stored_project.record() else { return };
     let adopted = record.adoption.as_ref().and_then(|adoption| adoption.folder.as_ref());
     let (Some(adopted), Some(remembered)) = (adopted, &record.options) else { return };

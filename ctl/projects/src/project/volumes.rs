@@ -173,6 +173,23 @@ pub async fn check_removable(connection: &Connection, stack: &str) -> Result<(),
     ))))
 }
 
+/// Returns the volumes that the `services` of a stack mount, or that its last deployment has
+/// recorded, including external ones.
+pub fn of_last_deployment(
+    stack: &str,
+    services: &[Service],
+    stored_project: &StoredProject,
+) -> BTreeSet<String> {
+    let specs = Vec::from_iter(services.iter().filter_map(|service| service.spec.as_ref()));
+    let (own, external) = volume_names(stack, &specs);
+    let mut names = BTreeSet::from_iter(own.into_iter().chain(external));
+    if let Some(record) = stored_project.record() {
+        names.extend(record.mounts.iter().map(|mount| mount.source.clone()));
+        names.extend(record.external_volumes.iter().cloned());
+    }
+    names
+}
+
 /// Removes the volumes of a stack that had these `services`, apart from the `spared` ones. Their
 /// nodes keep the data for a week.
 pub async fn remove(

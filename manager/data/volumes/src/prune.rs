@@ -9,7 +9,7 @@ use skep_store::Tx;
 use crate::{
     Volumes,
     error::{Result, refuse},
-    unused::{Uses, is_removed, removed_services},
+    unused::{Uses, external_volumes, is_removed, removed_services},
 };
 
 impl Volumes {
@@ -17,7 +17,12 @@ impl Volumes {
     /// the volume pinned and listed.
     pub async fn prune(&self, request: &RemoveLocalVolumeRequest) -> Result<VolumeChange> {
         let RemoveLocalVolumeRequest { name, node_id, forget, dry_run, purge } = request;
-        let check = |tx: &mut Tx| Uses::of(tx).check(tx, name, node_id);
+        let check = |tx: &mut Tx| {
+            if external_volumes(tx)?.contains(name) {
+                return refuse(format!("a project declares volume {name} as external"));
+            }
+            Uses::of(tx).check(tx, name, node_id)
+        };
         let candidate = self.store.update(check).await?;
         let Some(volume) = self.ask_node(candidate, "").await else {
             return refuse(format!(

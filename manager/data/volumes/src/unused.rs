@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use skep_placement::{copies, existing, pins, sticky_slots};
 use skep_proto::{
-    skep::{UnusedVolume, UnusedVolumes, VolumeFacts, VolumeOperation},
+    skep::{ProjectRecord, UnusedVolume, UnusedVolumes, VolumeFacts, VolumeOperation},
     swarmkit::{Node, Service},
 };
 use skep_records::volumes::{self, hostname};
@@ -111,7 +111,7 @@ impl Volumes {
     /// lists unused volumes that only have the stack's label.
     pub async fn unused(&self, stack: &str) -> Result<UnusedVolumes> {
         let wanted = stack.to_owned();
-        let found = self.compute(move |tables| candidates(tables, &wanted)).await?;
+        let found = self.compute(move |tables| candidates(tables, &wanted)).await??;
         let asked = Vec::from_iter(found.into_iter().map(|one| self.ask_node(one, stack)));
         let answers: Vec<_> = stream::iter(asked).buffered(INSPECTIONS_MAX).collect().await;
         let volumes = Vec::from_iter(answers.into_iter().flatten());
@@ -131,16 +131,27 @@ impl Volumes {
     }
 }
 
-fn candidates(tables: &Tables, stack: &str) -> Vec<Candidate> {
+fn candidates(tables: &Tables, stack: &str) -> Result<Vec<Candidate>> {
     let mut keys = existing::keys(tables);
     keys.retain(|[name, _]| pins::is_pinned(tables, name) || is_in(stack, name));
+    let external = external_volumes(tables)?;
+    keys.retain(|[name, _]| !external.contains(name));
     let uses = Uses::of(tables);
     let mut found = Vec::from_iter(
         keys.iter().filter_map(|[name, node_id]| uses.check(tables, name, node_id).ok()),
     );
     // Only the pin says which service an old copy is from, so it is removed last.
     found.sort_by_cached_key(|candidate| (candidate.name.clone(), candidate.is_pinned));
-    found
+    Ok(found)
+}
+
+/// Returns the volumes that any project has declared as external in its last deployment.
+pub fn external_volumes(tables: &Tables) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for record in skep_records::list::<ProjectRecord>(tables, &[]) {
+        names.extend(record?.external_volumes);
+    }
+    Ok(names)
 }
 
 /// Returns the removed sticky services that have no pins other than those of the `pruned` volumes.

@@ -23,7 +23,7 @@ use skep_proto::{
     },
     swarmkit::Node,
 };
-use skep_records::{ReadResult as _, RecordError, deployment, volume_files};
+use skep_records::{ReadResult as _, RecordError, deployment, projects, volume_files};
 use skep_store::{Tables, Tx};
 
 use crate::{
@@ -331,10 +331,21 @@ pub(super) fn forget_removed(
     let left = BTreeSet::from_iter(super::keys(tx, owns).into_iter().map(|[name, _]| name));
     let lists = skep_records::keys::<VolumeFiles>(tx, &[stack]);
     let unused = lists.filter(|key| key.last().is_some_and(|name| !left.contains(name)));
-    let mut removals =
+    let removals =
         Vec::from_iter(unused.filter_map(|key| skep_records::remove::<VolumeFiles>(tx, &key)));
-    if left.is_empty() {
-        removals.extend(skep_records::remove::<ProjectRecord>(tx, &[stack]));
+    removals.iter().try_for_each(|write| write.apply(tx)).map_err(RecordError::from)?;
+    if left.is_empty() { forget_project(tx, stack) } else { Ok(()) }
+}
+
+/// Removes the record of a project, apart from its external volumes that still exist. Only the
+/// record keeps `skep volume prune` from taking those for leftovers of its services.
+fn forget_project(tx: &mut Tx, stack: &str) -> Result<()> {
+    let Some(record) = projects::record(tx, stack)? else { return Ok(()) };
+    let (mut external_volumes, keys) = (record.external_volumes, existing::keys(tx));
+    external_volumes.retain(|external| keys.iter().any(|[name, _]| name == external));
+    if external_volumes.is_empty() {
+        return Ok(skep_records::delete::<ProjectRecord>(tx, &[stack])?);
     }
-    Ok(removals.iter().try_for_each(|write| write.apply(tx)).map_err(RecordError::from)?)
+    let rest = ProjectRecord { stack: record.stack, external_volumes, ..Default::default() };
+    Ok(skep_records::save(tx, &rest)?)
 }

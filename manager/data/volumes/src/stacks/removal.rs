@@ -12,7 +12,7 @@ use skep_proto::{
     skep::{RemoveStackVolumesRequest, RemoveStackVolumesResponse, UnusedVolume},
     swarmkit::{Node, Task},
 };
-use skep_records::volumes::hostname;
+use skep_records::{projects, volumes::hostname};
 use skep_store::{Tables, Tx};
 use tokio::time::{sleep, timeout};
 
@@ -39,7 +39,8 @@ enum Outcome {
 
 impl Volumes {
     /// Removes the volumes that the stack has created, their pins, and the slots that they kept.
-    /// It continues after a volume that cannot be removed.
+    /// It spares those that its last deployment declares as external, and continues after a volume
+    /// that cannot be removed.
     pub async fn remove_of_stack(
         &self,
         request: &RemoveStackVolumesRequest,
@@ -53,9 +54,14 @@ impl Volumes {
         };
         // A task that takes longer is reported with its volume.
         let _ = timeout(STOP_TIMEOUT, stopped).await;
+        let record = projects::record(&self.store.view(), &request.stack)?.unwrap_or_default();
         let is_meant = |tables: &Tables, name: &str| {
             (owns(tables, name) || request.own_names.iter().any(|one| one == name))
-                && request.external_names.iter().all(|one| one != name)
+                && request
+                    .external_names
+                    .iter()
+                    .chain(&record.external_volumes)
+                    .all(|one| one != name)
         };
         let mut response = RemoveStackVolumesResponse::default();
         let keys = keys(&self.store.view(), is_meant);

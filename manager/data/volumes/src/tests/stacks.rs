@@ -118,3 +118,33 @@ async fn a_deployer_removes_no_volume_that_its_stack_may_only_mount() {
     assert!(matches!(&warnings[..], [only] if only.contains("uploads stays")), "{warnings:?}");
     assert!(swarm.nodes.disk("node1").others.contains_key("uploads"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_removal_of_a_stack_and_no_prune_takes_an_external_volume() {
+    // The stack has created both, and only the first has a name that is reserved for it.
+    for name in ["shop_data", "orders"] {
+        let swarm = Swarm::new().await;
+        for name in [name, "shop_cache"] {
+            let labels = [(STACK.into(), "shop".into())].into();
+            swarm.nodes.disk("node1").others.insert(name.into(), labels);
+        }
+        pass(15).await;
+        swarm.create(of_project("shop_db").label(STICKY).volume(name).on("node1")).await;
+        swarm.remove("shop_db").await;
+        assert_eq!(swarm.volumes.unused("").await.unwrap().volumes[0].name, name);
+        let external_volumes = vec![name.to_owned()];
+        let record = ProjectRecord { stack: "shop".into(), external_volumes, ..Default::default() };
+        swarm.store.update(|tx| skep_records::save(tx, &record)).await.unwrap();
+
+        let request = RemoveStackVolumesRequest { stack: "shop".into(), ..Default::default() };
+        for _ in 0..2 {
+            swarm.volumes.remove_of_stack(&request, owns, None).await.unwrap();
+        }
+        assert_eq!(Vec::from_iter(swarm.nodes.disk("node1").others.keys()), [name]);
+
+        assert_eq!(swarm.volumes.unused("").await.unwrap().volumes, []);
+        let (name, node_id) = (name.into(), "node1".into());
+        let request = RemoveLocalVolumeRequest { name, node_id, ..Default::default() };
+        assert_refused(swarm.volumes.prune(&request).await, "as external");
+    }
+}

@@ -67,3 +67,42 @@ async fn a_colleagues_clone_deploys_its_changes_and_removes_nothing_that_git_ign
         "/app/new:2\n/app/uploads/a:1"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn down_removes_only_the_volumes_that_are_still_the_projects() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    form_swarm(&machines);
+    machine.sh("mkdir shop");
+    let write = |volumes: &[(&str, bool)]| {
+        let mounts = volumes.iter().map(|(key, _)| format!("'{key}:/{key}',"));
+        let declared = volumes.iter().map(|(key, is_external)| {
+            format!("{key}: {{name: shop_{key}, external: {is_external}}},")
+        });
+        let file = format!(
+            "{{services: {{app: {{image: '{IMAGE}', command: [/bin/sleep, '1000'], stop_signal: KILL, \
+             volumes: [{}], deploy: {{update_config: {{monitor: 100ms}}}}}}}}, volumes: {{{}}}}}",
+            String::from_iter(mounts),
+            String::from_iter(declared)
+        );
+        std::fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    };
+    let up = "cd shop && skep up --quiet --pull never";
+    let left = || machine.sh("docker volume ls -q | grep shop_ | sort | xargs");
+
+    write(&[("own", false), ("deployed", false), ("edited", false), ("dropped", false)]);
+    machine.sh(&format!("{up} && skep exec shop_app touch /{{own,deployed,edited,dropped}}/file"));
+    write(&[("own", false), ("deployed", true), ("edited", false)]);
+    machine.sh(&format!("{up} && skep down"));
+
+    machine.sh("echo 'volumes: {edited: {external: maybe}}' > shop/compose.yaml");
+    machine.refuses("cd shop && skep down -v", 1, "cannot tell which volumes are external");
+    write(&[("own", false), ("deployed", true), ("edited", true)]);
+    let said = machine.sh("cd shop && skep down -v");
+    assert!(said.contains("volume shop_dropped stays"), "{said}");
+    assert_eq!(left(), "shop_deployed shop_dropped shop_edited");
+
+    // Without the files, the last deployment decides.
+    machine.sh("skep down -v -p shop && skep volume prune --yes --stack shop");
+    assert_eq!(left(), "shop_deployed");
+}

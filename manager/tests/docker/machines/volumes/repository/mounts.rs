@@ -227,6 +227,8 @@ async fn a_bound_volume_is_paused_for_drilled_and_dumped() {
     let Some(machine) = &machine_with_repository().await else { return };
     let mut file = bound_project(machine, &[("media", "pause"), ("db", "command")]);
     file["services"]["db"]["labels"][format!("{LABEL}.command")] = "cat /data/file".into();
+    // A drill loads the dump once the container listens.
+    file["services"]["db"]["command"] = json!(["httpd", "-f"]);
     up(machine, "home", &file, "");
     machine.sh("echo saved | tee srv/media/file srv/db/file");
 
@@ -238,7 +240,7 @@ async fn a_bound_volume_is_paused_for_drilled_and_dumped() {
     let drill =
         "skep backup drill --quiet --load 'cat > /data/rows' --command 'cat /data/*' home_db";
     assert_eq!(machine.sh(drill).rsplit_once("has printed: ").unwrap().1, "saved");
-    assert_eq!(machine.sh("skep volume restore --output dump home_db > log && cat dump"), "saved");
+    assert_eq!(machine.sh("skep volume restore --output dump home_db 2> log && cat dump"), "saved");
 
     // A reader keeps the engine from mounting the restored folder.
     let restore = "skep volume restore --quiet --yes --stop home_media:/var/lib/srv/media";

@@ -17,7 +17,9 @@ use skep_proto::{
     },
     swarmkit::{Service, ServiceSpec, Task},
 };
-use skep_records::{ReadError, RecordError, backups::slot_of, volumes::operations};
+use skep_records::{
+    ReadError, ReadResult as _, RecordError, backups::slot_of, volumes::operations,
+};
 use skep_store::{Tables, Tx};
 
 use crate::{DataWait, pins, sticky_slots};
@@ -54,7 +56,8 @@ pub fn is_on(tables: &Tables, name: &str, node_id: &str) -> bool {
 /// Whether this pinned volume only binds a host path, and so has no data of its own to wait for. A
 /// volume that has had a mark is older than its options, which the engine then ignores.
 pub fn is_bound_volume(tables: &Tables, name: &str, node_id: &str) -> bool {
-    let Ok(Some(pin)) = pins::get(tables, name, node_id) else { return false };
+    // With an unreadable pin, the tasks wait as for any other volume.
+    let Some(pin) = pins::get(tables, name, node_id).unreadable_as_absent() else { return false };
     let binds_it = |spec: &ServiceSpec| {
         mounts(spec.task.as_deref()).iter().any(|mount| {
             host_paths::source(mount).is_some()

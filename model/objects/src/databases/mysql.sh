@@ -17,9 +17,15 @@ client() {
     --max-allowed-packet=1G --batch --raw --skip-column-names "$@"
 }
 
-# Runs the statements that the query $1 prints.
+# Prints one line for each row of the query $1, also if a name has a newline. `printf %b` decodes it.
+list() { client --skip-raw -e "$1"; }
+
+# Runs the statements that the query $1 prints. The other arguments are options.
 run_printed() {
-  client -e "$1" | client --init-command='/*!80017 set print_identified_with_as_hex = on */'
+  printing=$1
+  shift
+  client -e "$printing" |
+    client --binary-mode --init-command='/*!80017 set print_identified_with_as_hex = on */' "$@"
 }
 
 image_user=$(value MARIADB_USER MYSQL_USER) image_password=$(value MARIADB_PASSWORD MYSQL_PASSWORD)
@@ -56,13 +62,13 @@ list_transaction_histories() {
 
 print_unsaved_histories() {
   can_dump_history ||
-    client -e "select concat('-- Skep lacks: the history of the system-versioned table ', table_name)
+    list "select concat('-- Skep lacks: the history of the system-versioned table ', table_name)
       from information_schema.tables where table_type = 'SYSTEM VERSIONED' order by table_name limit 1"
 }
 
 # Dumps the databases that the query $1 prints. The other arguments are options.
 dump_databases() {
-  names=$(client -e "$1") || return
+  names=$(list "$1") || return
   shift
   [ -n "$names" ] || return 0
   if can_dump_history; then set -- --dump-history "$@"; fi
@@ -70,9 +76,9 @@ dump_databases() {
   set -f -- "$@" --databases --
   IFS='
 '
-  # shellcheck disable=SC2086 # Each line is a name.
+  for name in $names; do set -- "$@" "$(printf %b "$name")"; done
   "$program" -h "$host" -u "$user" --default-character-set=utf8mb4 --max-allowed-packet=1G \
-    --single-transaction --no-tablespaces --hex-blob --skip-dump-date "$@" $names
+    --single-transaction --no-tablespaces --hex-blob --skip-dump-date "$@"
 }
 
 # Accounts travel as statements, because the system tables differ between versions. An account that
@@ -89,22 +95,24 @@ print_accounts() {
 # The owner of a view needs its rights when the view is created, so most grants come before the
 # data. Those on a table or a routine must follow it.
 ON_OBJECT=" ON [A-Z ]*\`.*\`[.]\`"
-early_grants() { printf '%s\n' "$1" | sed "/^\$/d; /$ON_OBJECT/d; s/\$/;/"; }
-late_grants() { printf '%s\n' "$1" | sed "/$ON_OBJECT/!d; s/\$/;/"; }
+early_grants() { printf '%b\n' "$(printf '%s\n' "$1" | sed "/^\$/d; /$ON_OBJECT/d; s/\$/;/")"; }
+late_grants() { printf '%b\n' "$(printf '%s\n' "$1" | sed "/$ON_OBJECT/!d; s/\$/;/")"; }
 
 # The rights of root are named differently in each version. A grant outlasts its table, but cannot
 # be given without it.
 list_grants() {
   root="(user = 'root' and super_priv = 'Y')"
-  gone=$(client -e "select 'no such line' union
-    select concat(' ON \`', db, '\`.\`', table_name, '\` TO ') from mysql.tables_priv as granted
+  gone=$(list "select 'no such line' union
+    select concat(' ON \`', replace(db, '\`', '\`\`'), '\`.\`', replace(table_name, '\`', '\`\`'), '\` TO ')
+    from mysql.tables_priv as granted
     where not exists (select 1 from information_schema.tables as present
       where cast(present.table_schema as binary) = cast(granted.db as binary)
       and cast(present.table_name as binary) = cast(granted.table_name as binary))") &&
-    client -e "select concat('GRANT ALL ON *.* TO ', $ACCOUNT, ' WITH GRANT OPTION') from mysql.user
+    list "select concat('GRANT ALL ON *.* TO ', $ACCOUNT, ' WITH GRANT OPTION') from mysql.user
       where $SAVED and $root and host <> 'localhost' order by host" &&
     run_printed "select concat('show grants for ', $ACCOUNT, ';') from mysql.user
-      where $SAVED and not $root order by not $ROLE, user, host" | { grep -vF "$gone" || [ $? = 1 ]; }
+      where $SAVED and not $root order by not $ROLE, user, host" --skip-raw |
+    { grep -vF "$gone" || [ $? = 1 ]; }
 }
 
 print_settings() {
@@ -134,7 +142,7 @@ dump_as_root() {
 
 # The login sees only the databases on which it has rights, but each database has a folder.
 print_unread_folders() {
-  readable=$(client -e "$1")
+  readable=$(list "$1")
   if ! cd "$(client -e 'select @@datadir')" 2> /dev/null || ! [ -d mysql ]; then
     echo "-- Skep lacks: each database that $user cannot see"
     return
@@ -158,12 +166,12 @@ dump_as_user() {
     where privilege_type in ('SELECT', 'SHOW VIEW', 'TRIGGER', 'EVENT') and schema_name like table_schema) = 4"
   whole="select schema_name $DATABASES and $has_all order by 1"
   # One routine whose text is hidden would fail the whole dump.
-  hidden=$(client -e "select concat('-- Skep lacks: the stored routines, because it may not read ', routine_name)
+  hidden=$(list "select concat('-- Skep lacks: the stored routines, because it may not read ', routine_name)
     from information_schema.routines where routine_definition is null and routine_schema <> 'sys' limit 1")
   if [ -z "$hidden" ]; then routines=--routines; else routines=--skip-routines; fi
 
   # The line with USAGE has only the password, which the image sets.
-  grants=$(client -e 'show grants' | sed '/^GRANT USAGE ON \*\.\* /d')
+  grants=$(list 'show grants' | sed '/^GRANT USAGE ON \*\.\* /d')
   early_grants "$grants"
   (dump_databases "$whole" --events "$routines")
   (dump_databases "select schema_name $DATABASES and not $has_all order by 1" --force --skip-triggers) || true
@@ -180,10 +188,9 @@ dump() {
 }
 
 # Removes the databases that the image and its init scripts have created. The settings last until
-# the server stops. An event could delete rows before they are counted.
+# the server stops.
 clear() {
   client -e 'set global max_allowed_packet = 1073741824, global log_bin_trust_function_creators = on'
-  client -e 'set global event_scheduler = off' || true
   run_printed "select 'set foreign_key_checks = 0;' union all
     select concat('drop database \`', replace(schema_name, '\`', '\`\`'), '\`;') $DATABASES"
 }
@@ -193,7 +200,14 @@ clear_accounts() {
     where $SAVED and not $ROLE and user <> 'root'"
 }
 
-query() { client --force; }
+stop_events() { client -e 'set global event_scheduler = off' || true; }
+
+list_databases() { list "select schema_name $DATABASES order by 1"; }
+
+is_administrator() { client -e "select current_user() like 'root@%'"; }
+
+# $1 is empty, or a line of list_databases.
+query() { client --force --binary-mode ${1:+"--database=$(printf %b "$1")"}; }
 
 load() { client --force --comments --binary-mode --init-command='set sql_log_bin = 0'; }
 

@@ -288,8 +288,8 @@ impl Drill<'_> {
     }
 }
 
-/// Whether the rows of a loaded dump are counted. They are not if the user has given the command
-/// that loads it, because the database may then need other credentials than those of the image.
+/// Whether the rows of a loaded dump are sure to be counted. If the user has given the command that
+/// loads it, the dump may have an unknown format, or the database may need other credentials.
 fn counts_rows(command: &DrillCommand) -> bool {
     command.backups.iter().any(|backup| backup.kind() == Kind::Dump)
         && command.options.iter().all(|options| options.load.is_empty())

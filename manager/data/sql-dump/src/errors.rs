@@ -2,7 +2,10 @@
 
 use std::io::{self, BufRead};
 
-use super::{Format, read_line_start, skip_rest};
+use super::{
+    Format,
+    lines::{PostgresQuotes, read_line_start, read_rest_of_sql, shown, skip_rest},
+};
 
 /// Makes `psql` print each statement that fails, after its error.
 pub const PSQL_PREFIX: &str = r"\set ECHO errors";
@@ -16,7 +19,12 @@ pub fn find(format: Format, output: &mut impl BufRead) -> io::Result<Vec<String>
     let mut pending = None;
 
     while errors.len() < ERRORS_MAX && read_line_start(output, &mut line)? {
-        skip_rest(output, &line)?;
+        // A name in the statement may have a newline.
+        if format.is_postgres() && String::from_utf8_lossy(&line).contains("STATEMENT:  ALTER ") {
+            read_rest_of_sql(output, &mut line, PostgresQuotes::default())?;
+        } else {
+            skip_rest(output, &line)?;
+        }
         let text = String::from_utf8_lossy(&line);
         let text = text.trim_end();
 
@@ -29,7 +37,7 @@ pub fn find(format: Format, output: &mut impl BufRead) -> io::Result<Vec<String>
             if !is_checked_by_later_statement(statement) {
                 let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
                 let statement = without_password(statement.trim_end_matches(';'));
-                errors.push(format!("{statement:.120}{reason}"));
+                errors.push(shown(statement.as_bytes()) + &reason);
             }
         } else if let Some((_, reason)) = text.split_once("ERROR:  ") {
             errors.extend(pending.replace(format!("{reason:.120}")));
@@ -71,6 +79,7 @@ mod tests {
             ("CREATE ROLE postgres;", false),
             ("DROP TABLE public.orders;", false),
             ("ALTER TABLE ONLY public.orders DROP CONSTRAINT orders_pkey;", false),
+            ("ALTER TABLE ONLY public.\"a\nb\" DROP CONSTRAINT c;", false),
             ("ALTER ROLE app WITH LOGIN;", true),
             ("CREATE UNIQUE INDEX names ON public.users (public.plain(name));", true),
         ] {

@@ -4,21 +4,24 @@
 #![forbid(unsafe_code)]
 
 pub mod errors;
+mod lines;
 pub mod notes;
+mod prepared;
 pub mod rows;
 
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader, Read as _},
+    io::{self, BufReader},
     os::unix::fs::FileExt as _,
     path::Path,
 };
 
 use skep_objects::databases::Database;
 
+use self::lines::{read_line_start, skip_rest};
+pub use self::prepared::Dump;
+
 const HEAD_BYTES: u64 = 256;
-/// Longer lines are data, and only their beginning is kept.
-const LINE_BYTES_MAX: u64 = 4096;
 const TAIL_BYTES: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,25 +82,19 @@ impl Format {
         Ok(Some(format!("the dump is cut: it does not end with '{last}'")))
     }
 
-    /// The database whose client loads the dump without help from the user.
+    /// The database that has made the dump.
     pub fn database(self) -> Option<Database> {
         match self {
-            Format::PostgresServer => Some(Database::Postgres),
+            Format::PostgresServer | Format::PostgresDatabase => Some(Database::Postgres),
             Format::MySql => Some(Database::MySql),
-            Format::PostgresDatabase | Format::Unknown => None,
+            Format::Unknown => None,
         }
     }
-}
 
-/// Reads a line, or the beginning of a long one. Returns false at the end of the input.
-fn read_line_start(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
-    line.clear();
-    Ok(input.take(LINE_BYTES_MAX).read_until(b'\n', line)? > 0)
-}
-
-/// Skips what [`read_line_start`] has left of its line.
-fn skip_rest(input: &mut impl BufRead, line: &[u8]) -> io::Result<()> {
-    if line.ends_with(b"\n") { Ok(()) } else { input.skip_until(b'\n').map(drop) }
+    /// The database whose client loads the dump without help from the user.
+    pub fn loader(self) -> Option<Database> {
+        self.database().filter(|_| self != Format::PostgresDatabase)
+    }
 }
 
 fn read(file: &File, start: u64, length: u64) -> io::Result<String> {

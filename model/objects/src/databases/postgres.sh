@@ -36,12 +36,45 @@ clear() {
     where datname not in ('postgres', 'template0', 'template1') \\gexec" | client -v ON_ERROR_STOP=1
 }
 
-query() { client; }
+# Prints a URI for each database, with all bytes of its name encoded.
+list_databases() {
+  client -c "select 'postgresql:///' || regexp_replace(encode(namesend(datname), 'hex'), '(..)', E'%\\\\1', 'g')
+    from pg_database where datallowconn order by datname"
+}
+
+is_administrator() { client -c 'select rolsuper::int from pg_roles where rolname = current_user'; }
+
+# $1 is empty, or a line of list_databases.
+query() { client -d "${1:-template1}"; }
 
 # The restored settings may ask for a standby, or forbid writes.
-load() {
-  export PGOPTIONS="${PGOPTIONS-} -c synchronous_commit=local -c default_transaction_read_only=off"
-  client -d postgres
+writing_client() {
+  PGOPTIONS="${PGOPTIONS-} -c synchronous_commit=local -c default_transaction_read_only=off" client "$@"
+}
+
+load() { writing_client -d postgres; }
+
+# Calls the function $1 of TimescaleDB in each database that has the extension, and prints errors.
+call_timescaledb() {
+  databases=$(list_databases)
+  for database in $databases; do
+    printf '%s\n' "select format('select %s.$1()', extnamespace::regnamespace) from pg_extension
+      where extname = 'timescaledb' \\gexec" | writing_client -v ECHO=errors -d "$database" 2>&1
+  done
+}
+
+# The setting for all roles also covers the databases that the load creates.
+enter_restoring_mode() {
+  writing_client -c 'alter role all set timescaledb.restoring = on'
+  call_timescaledb timescaledb_pre_restore
+}
+
+# TimescaleDB's function fails if the dump is of another version. The mode must end even then.
+leave_restoring_mode() {
+  printf '%s\n' 'alter role all reset timescaledb.restoring;' \
+    "select format('alter database %I reset timescaledb.restoring', datname) from pg_database \\gexec" |
+    writing_client -v ON_ERROR_STOP=1
+  call_timescaledb timescaledb_post_restore
 }
 
 # Sets the present password again after each of the dump's passwords. At the end would be too late,

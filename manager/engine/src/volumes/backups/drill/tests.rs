@@ -64,6 +64,7 @@ fn volume_mount(source: &str, target: &str) -> Mount {
 
 fn summary(outcome: Done<Outcome>) -> String {
     match outcome {
+        Ok(Outcome::Passed(proof)) if proof.contains("not compared") => "not compared".into(),
         Ok(Outcome::Passed(_)) => "passed".into(),
         Ok(Outcome::FilesOnly(_)) => "files only".into(),
         Ok(Outcome::Loaded(_)) => "loaded".into(),
@@ -190,7 +191,7 @@ async fn a_drill_begins_only_if_the_disk_has_room() {
 #[tokio::test(start_paused = true)]
 async fn a_dump_is_loaded_with_the_given_command() {
     let node = Node::new(Works, Works);
-    assert_eq!(node.drill(&service_with_dump("load", NO_COMMAND)).await, "passed");
+    assert_eq!(node.drill(&service_with_dump("load", NO_COMMAND)).await, "not compared");
     assert_eq!(node.count_runs("load"), 1);
 }
 
@@ -212,9 +213,18 @@ async fn a_loaded_dump_is_checked_in_a_new_container() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restore_does_not_take_a_database_that_fails_its_check() {
-    let order = DrillCommand { loaded_path: "/data".into(), ..service_with_dump("load", "fail") };
+    let mut order = service_with_dump("load", "fail");
+    (order.loaded_path, order.may_be_incomplete) = ("/data".into(), true);
     let outcome = Node::new(Works, Works).drill(&order).await;
     assert!(outcome.starts_with("failed: the command has not succeeded"), "{outcome}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_notices_a_load_that_changes_no_file() {
+    let order =
+        DrillCommand { loaded_path: "/data".into(), ..service_with_dump("load", NO_COMMAND) };
+    let outcome = Node::new(Works, Works).drill(&order).await;
+    assert!(outcome.starts_with("incomplete: the loaded database lacks: the whole"), "{outcome}");
 }
 
 #[tokio::test]

@@ -8,10 +8,10 @@
 //!    whether the data, the accounts and the settings work together.
 //! 5. Run the service's health check and the user's command there.
 //!
-//! If the user gives the command for the load, Skep has no login, and skips the steps with one.
+//! If the user gives the command for the load, `given` replaces steps 1 to 3.
 
 mod client;
-mod dump;
+mod given;
 mod setup;
 
 use std::{
@@ -24,13 +24,14 @@ use skep_diagnosis::finding::counted;
 use skep_folder_copy::Target;
 use skep_objects::databases::Database;
 use skep_proto::{skep::DrillCommand, swarmkit::mount::Type};
-use skep_sql_dump::{Format, errors, rows::Question};
+use skep_restic::catalog::DUMP_FILE;
+use skep_sql_dump::{Dump, Format, errors, rows::Question};
 use tonic::Status;
 
-use self::{client::Client, dump::Dump};
+use self::client::Client;
 use super::{
     Drill, Outcome,
-    config::{Check, Restored},
+    config::{Check, DUMP_FOLDER, Restored},
     container::{Container, Ran},
     is_restore,
 };
@@ -83,6 +84,8 @@ struct Load<'l> {
     database: Option<Database>,
     /// What the loaded database lacks.
     missing: Vec<String>,
+    /// Why the result of the user's command could not be compared with the dump.
+    not_compared: Option<String>,
     warnings: Vec<String>,
 }
 
@@ -102,7 +105,7 @@ pub(super) async fn run(
         return Ok(Outcome::Failed(failure));
     }
 
-    let database = format.database().filter(|_| given_command(drill.command).is_empty());
+    let database = format.loader().filter(|_| given_command(drill.command).is_empty());
     if database.is_none() && given_command(drill.command).is_empty() {
         return Err(Status::failed_precondition(
             "only you know how to load this dump; add --load with the command that reads it \
@@ -112,7 +115,16 @@ pub(super) async fn run(
 
     let dump = blocking(move || Dump::prepare(&path, format)).await?;
     let missing = dump.notes.missing.clone();
-    let mut load = Load { drill, restored, folder, dump, database, missing, warnings: Vec::new() };
+    let mut load = Load {
+        drill,
+        restored,
+        folder,
+        dump,
+        database,
+        missing,
+        not_compared: None,
+        warnings: Vec::new(),
+    };
     match load.run().await {
         Ok(outcome) => Ok(outcome),
         Err(Stop::NotRun(status)) => Err(status),
@@ -128,10 +140,17 @@ impl Load<'_> {
             None => self.load_with_given_command().await?,
         };
         self.stop_if_incomplete()?;
-        loading.stop().await?;
 
         let checked = self.start_on_data_of(&loading).await?;
-        let proof = self.check(&checked).await?;
+        let mut proof = self.check(&checked).await?;
+        if let Some(why) = &self.not_compared {
+            let and = if proof.is_empty() { "" } else { ", and " };
+            proof = format!(
+                "the data was not compared with the dump, because {why}; the command that loads it \
+                 has exited with code 0{and}{proof}"
+            );
+            self.warnings.push(proof.clone());
+        }
         if !is_restore(self.drill.command) {
             return Ok(Outcome::Passed(proof));
         }
@@ -145,6 +164,7 @@ impl Load<'_> {
         Ok(Outcome::Loaded(std::mem::take(&mut self.warnings)))
     }
 
+    /// Returns the stopped container that has loaded the dump.
     async fn load_with_client(&mut self, database: Database) -> Step<Container> {
         let mut container = self.start_empty_database(database).await?;
         match self.apply_settings(&Client { container: &container, database }).await {
@@ -161,13 +181,15 @@ impl Load<'_> {
 
         let client = Client { container: &container, database };
         let function = self.choose_load_function(&client).await?;
+        client.begin_load(&self.dump).await?;
         let (exit, errors) = self.feed(&container, &database.command(function)).await?;
         // The MySQL client reports each error, and psql ends when it loses its connection.
         if exit.code != 0 && (errors.is_empty() || database == Database::Postgres) {
             self.missing.push(format!("the rest of the dump (its client {exit})"));
         }
         self.missing.extend(errors);
-        self.missing.extend(client.differences(&self.dump.contents, Question::CountRows).await?);
+        self.missing.extend(client.differences(&self.dump, Question::CountRows, &[]).await?);
+        self.missing.extend(client.end_load(&self.dump).await?);
 
         // These changes come last, because they can end the rights of the client.
         for file in self.dump.notes.files.iter().filter(|file| file.is_for_logins()) {
@@ -176,6 +198,7 @@ impl Load<'_> {
         if database == Database::MySql {
             client.call("set_root_hash", &[]).await?;
         }
+        container.stop().await?;
         Ok(container)
     }
 
@@ -243,38 +266,6 @@ impl Load<'_> {
         client.until_server_answers().await
     }
 
-    async fn load_with_given_command(&mut self) -> Step<Container> {
-        let container = self.drill.start(&self.command_for_load(), self.restored).await?;
-
-        // A service may need its data to get ready, so the load is tried also after a timeout.
-        let checks = &self.drill.checks;
-        let open_port = (checks.has_port || checks.health.is_none()).then(Check::of_open_port);
-        for check in open_port.iter().chain(&checks.health) {
-            self.drill.until_passed(&container, check).await?;
-        }
-
-        let (exit, errors) = self.feed(&container, given_command(self.drill.command)).await?;
-        if exit.code != 0 {
-            return Err(Stop::Failed(format!("the command that loads the dump {exit}")));
-        }
-        // The dump's rows were added to those of the existing table, which nobody should accept.
-        if let Some(error) = errors.iter().find(|error| errors::is_of_existing_table(error)) {
-            return Err(Stop::Failed(format!(
-                "the image or its init scripts have created a table of the dump: {error}; let the \
-                 command remove it first, as in --load 'dropdb -U USER DATABASE && createdb -U USER \
-                 DATABASE && psql -U USER DATABASE'"
-            )));
-        }
-        self.missing.extend(errors);
-        if !self.dump.notes.files.is_empty() {
-            self.warnings.push(
-                "a command of your own does not restore the settings and pg_hba.conf; the dump has them at its end"
-                    .to_owned(),
-            );
-        }
-        Ok(container)
-    }
-
     fn command_for_load(&self) -> DrillCommand {
         let mut command = self.drill.command.clone();
         if self.dump.is_of_whole_server() {
@@ -286,7 +277,7 @@ impl Load<'_> {
     /// Runs a command with the dump as its input. Returns its end, and the statements that have
     /// failed.
     async fn feed(&self, container: &Container, command: &str) -> Step<(Exit, Vec<String>)> {
-        let Dump { path, format, .. } = &self.dump;
+        let (path, format) = (format!("{DUMP_FOLDER}/{DUMP_FILE}"), self.dump.format);
         // Only the errors are kept: a large dump has millions of statements.
         let run = r#"run "$1" 2>&1 > /dev/null"#;
         let script = if format.is_postgres() {
@@ -300,7 +291,6 @@ impl Load<'_> {
         let output = tokio::fs::File::create(&log).await.map_err(disk_error)?;
         let mut ran = container.run(&exec::shell(&script, command), output).await?;
 
-        let format = *format;
         let read = move || {
             let errors = errors::find(format, &mut BufReader::new(File::open(&log)?))?;
             Ok((errors, exec::end_of_file(&log)?))
@@ -330,20 +320,25 @@ impl Load<'_> {
     /// Returns what has succeeded in the container.
     async fn check(&mut self, container: &Container) -> Step<String> {
         let mut proofs = Vec::new();
-        if let Some(database) = self.database {
+        if let Some(database) = self.dump.format.database()
+            && self.not_compared.is_none()
+        {
             let client = Client { container, database };
             client.until_server_answers().await?;
             // A database whose files are not in the covered volume starts empty.
-            let lost = client.differences(&self.dump.contents, Question::Exists).await?;
+            let lost = match self.database {
+                Some(_) => client.differences(&self.dump, Question::Exists, &[]).await?,
+                None => self.differences_if_readable(&client, Question::Exists).await?,
+            };
             if self.missing.is_empty() {
                 self.missing
                     .extend(lost.into_iter().map(|what| format!("{what}, after a restart")));
             }
             self.stop_if_incomplete()?;
-
-            let tables = &self.dump.contents.tables;
-            let rows: u64 = tables.iter().map(|table| table.rows).sum();
-            let tables = counted(tables.len(), "table");
+        }
+        if self.not_compared.is_none() {
+            let rows = self.dump.contents.row_count();
+            let tables = counted(self.dump.contents.table_count(), "table");
             proofs.push(format!("it has all {rows} rows of the dump's {tables}"));
         }
 

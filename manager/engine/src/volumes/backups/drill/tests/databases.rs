@@ -14,7 +14,7 @@ impl Node {
     /// The database has all rows after the load.
     fn with_database() -> Node {
         let node = Node::new(Works, Works);
-        node.reply("query", 0, "0 2\n");
+        node.reply("query", 0, "connected\n0 2\n");
         node
     }
 
@@ -67,6 +67,40 @@ async fn the_result_names_what_the_loaded_database_lacks() {
         node.reply("query", code, counts);
         let expected = format!("incomplete: the loaded database lacks: {lacks}");
         assert_eq!(node.load(POSTGRES).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_result_of_a_given_command_is_compared_as_far_as_the_login_allows() {
+    let lacks = "incomplete: the loaded database lacks: 1 of the 2 rows of orders";
+    for (code, is_administrator, counts, expected) in [
+        (0, "1\n", "0 2\n", "passed"),
+        (0, "1\n", "0 1\n", lacks),
+        (0, "0\n", "0 2\n", "passed"),
+        (0, "0\n", "0 1\n", "not compared"),
+        (2, "", "", "not compared"),
+        (127, "", "", "not compared"),
+    ] {
+        let node = Node::new(Works, Works);
+        node.reply("is_administrator", code, is_administrator);
+        node.reply("query", 0, counts);
+        let outcome = node.drill_on(POSTGRES, &service_with_dump("mine", NO_COMMAND)).await;
+        assert_eq!(outcome, expected, "{code} {is_administrator} {counts}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_database_that_stays_in_restoring_mode_is_never_accepted() {
+    let extension = "-- Name: timescaledb; Type: EXTENSION; Schema: -; Owner: -\nCOPY";
+    let dump = POSTGRES.replace("COPY", extension);
+    for (code, output, expected) in [
+        (0, "t\n", "passed"),
+        (0, "ERROR:  mismatch\n", "incomplete: the loaded database lacks: mismatch"),
+        (2, "", "failed: the database's client exited with code 2"),
+    ] {
+        let node = Node::with_database();
+        node.reply("leave_restoring_mode", code, output);
+        assert_eq!(node.load(&dump).await, expected);
     }
 }
 

@@ -7,31 +7,31 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_sql_dump::{
+use super::{
     Format,
     notes::Notes,
-    rows::{Contents, EMPTY_SEARCH_PATH, Question},
+    rows::{Contents, EMPTY_SEARCH_PATH, TIMESCALEDB_COMMENT},
 };
-
-use super::super::config::DUMP_FOLDER;
 
 /// `pg_dump` names all objects with their schema, but not those within the text of a function. An
 /// index on a function that calls an extension would fail without the usual schema.
 const SEARCH_PATH: &str = "SET search_path = pg_catalog, public;";
+/// TimescaleDB's job scheduler obeys only the setting of its database, which the load may create.
+/// `psql` fills in the name. The rest of the replaced comment stays a comment.
+const STOP_JOBS: &str = r#"ALTER DATABASE :"DBNAME" SET timescaledb.restoring=on; --"#;
+const _: () = assert!(STOP_JOBS.len() == TIMESCALEDB_COMMENT.len());
 
 pub struct Dump {
-    /// The path of the dump file inside the containers.
-    pub path: String,
-    /// The folder on this machine that has the dump, and that the containers mount.
-    pub folder: PathBuf,
+    /// The file on this machine. The containers mount its folder.
+    pub path: PathBuf,
     pub format: Format,
     pub notes: Notes,
     pub contents: Contents,
 }
 
 impl Dump {
-    /// Reads the file, and puts the queries that check its load beside it. Makes all of that
-    /// readable for the user of the container; the folder above is private.
+    /// Reads the file, and makes it readable for the user of the container. The folder above its
+    /// folder must be private.
     pub fn prepare(path: &Path, format: Format) -> io::Result<Dump> {
         let file = File::options().read(true).write(true).open(path)?;
         let contents = Contents::of(format, &mut BufReader::new(&file))?;
@@ -43,13 +43,19 @@ impl Dump {
         let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
         file.set_permissions(Permissions::from_mode(0o644))?;
-        for question in [Question::CountRows, Question::Exists] {
-            write_readable(&folder.join(queries_name(question)), &contents.queries(question))?;
-        }
 
         let notes = Notes::of(path, format)?;
-        let path = format!("{DUMP_FOLDER}/{}", skep_restic::catalog::DUMP_FILE);
-        Ok(Dump { path, folder: folder.to_owned(), format, notes, contents })
+        Ok(Dump { path: path.to_owned(), format, notes, contents })
+    }
+
+    /// Returns a blocking task that makes the dump put each database into restoring mode before it
+    /// creates TimescaleDB there. The caller must end that mode after the load.
+    pub fn add_restoring_mode(&self) -> impl FnOnce() -> io::Result<()> + use<> {
+        let (path, offsets) = (self.path.clone(), self.contents.timescaledb_offsets.clone());
+        move || {
+            let file = File::options().write(true).open(path)?;
+            offsets.iter().try_for_each(|offset| file.write_all_at(STOP_JOBS.as_bytes(), *offset))
+        }
     }
 
     /// Whether the dump has all accounts, and so all that the image's init scripts create.
@@ -58,18 +64,4 @@ impl Dump {
             || self.notes.has_accounts
             || self.contents.has_system_tables
     }
-}
-
-/// Returns the name of the file with these queries, in the folder of the dump.
-pub fn queries_name(question: Question) -> &'static str {
-    match question {
-        Question::CountRows => "count-rows.sql",
-        Question::Exists => "find-tables.sql",
-    }
-}
-
-/// Writes a file in the folder of the dump, so that the user of the container can read it.
-pub fn write_readable(path: &Path, content: &[u8]) -> io::Result<()> {
-    fs::write(path, content)?;
-    fs::set_permissions(path, Permissions::from_mode(0o644))
 }

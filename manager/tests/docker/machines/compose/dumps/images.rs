@@ -1,8 +1,12 @@
 //! Images of real databases, with entrypoints that behave as the official ones.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use skep_testkit::packages;
+use skep_testkit::{command::run, packages};
 use tokio::task::block_in_place;
 
 use crate::docker::machines::machine::Machine;
@@ -10,11 +14,14 @@ use crate::docker::machines::machine::Machine;
 /// Where the programs of conda-forge expect their files.
 const PREFIX: &str = "/opt/database";
 
-/// Needs `programs`, `modules`, `folders`, `prefix`, `settings` and `image`. As in MySQL's official
-/// image, no locale is set.
-const PACK: &str = r#"set -e; unset DOCKER_HOST; mkdir root; cd root
+/// Needs `programs`, `modules`, `folders`, `prefix`, `settings` and `image`. If the files are those
+/// of another system, `system` is its folder. As in MySQL's official image, no locale is set.
+const PACK: &str = r#"set -e; unset DOCKER_HOST; mkdir root; cd root; root=$PWD
     libraries=$({ ldd $programs $modules 2> /dev/null || true; } | grep -oP '(=> |^\t)\K/\S+' | sort -u)
-    cp --parents --dereference --recursive $programs $modules $(realpath -s $libraries) $folders .
+    for file in $programs $modules $(realpath -s $libraries) $folders; do
+        (cd "${system-}/"; cp --parents --dereference --recursive ".${file#"${system-}"}" $root)
+    done
+    [ -z "${system-}" ] || ln -s usr/lib usr/lib64 .
     mkdir -p bin etc opt tmp run/mysqld var/lib/mysql; chmod 1777 tmp run/mysqld; cp /bin/busybox bin/
     for name in $(/bin/busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done
     ln -s $prefix opt/database; install ../start bin/; chmod -R a+rX .
@@ -34,6 +41,8 @@ pub enum Image {
     Postgres,
     /// A later major version.
     NewPostgres,
+    /// PostgreSQL with TimescaleDB, both of Debian's unstable suite.
+    Timescale,
     MariaDb,
     MySql,
 }
@@ -44,7 +53,7 @@ impl Image {
     }
 
     pub fn is_postgres(self) -> bool {
-        matches!(self, Image::Postgres | Image::NewPostgres)
+        matches!(self, Image::Postgres | Image::NewPostgres | Image::Timescale)
     }
 
     /// Gives the machine the image. Returns `None` if its programs cannot be installed.
@@ -60,6 +69,14 @@ impl Image {
                  programs=$(echo $prefix/bin/{POSTGRES_PROGRAMS}) modules=$(echo $prefix/lib/{POSTGRES_MODULES})
                  folders=$prefix/share",
                 install("postgresql-18", &["postgresql=18"])?
+            ),
+            Image::Timescale => format!(
+                r#"system={}; prefix=/usr/lib/postgresql/18 shared=$system/usr/lib/$(uname -m)-linux-gnu
+                 ldd() {{ for file; do $shared/ld-linux*.so.? --library-path $shared --list $file; done | grep -o "=> $system[^ ]*"; }}
+                 programs=$(echo $system$prefix/bin/{POSTGRES_PROGRAMS})
+                 modules=$(echo $system$prefix/lib/{{plpgsql,dict_snowball,timescaledb*}}.so)
+                 folders=$(echo $system/usr/lib*/ld-linux* $shared/ld-linux* /usr/share/postgresql /usr/share/zoneinfo/UTC)"#,
+                install_timescaledb()?
             ),
             Image::MariaDb => "prefix=/usr folders=/usr/share/mysql programs=$(which mariadbd mariadb \
                  mariadb-dump mariadb-install-db my_print_defaults resolveip)"
@@ -82,8 +99,24 @@ impl Image {
     }
 }
 
+fn all_packages() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients")
+}
+
+/// Neither Debian 12 nor conda-forge has the extension, and it needs the C library of its suite.
+fn install_timescaledb() -> Option<String> {
+    let unpack = |folder: &Path| {
+        let mut unpack =
+            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/unpack-unstable"));
+        run(unpack.arg("--with-dependencies").arg(folder).arg("postgresql-18-timescaledb"))
+            .map(drop)
+    };
+    let folder = block_in_place(|| packages::installed(&all_packages(), "timescaledb", unpack))?;
+    Some(folder.display().to_string())
+}
+
 fn install(name: &str, packages: &[&str]) -> Option<String> {
-    let all = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
+    let all = all_packages();
     let folder = block_in_place(|| packages::conda_packages(&all, name, PREFIX, packages))?;
     Some(folder.display().to_string())
 }

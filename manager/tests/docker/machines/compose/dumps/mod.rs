@@ -1,7 +1,10 @@
 //! Dumps of PostgreSQL, MariaDB and MySQL come back whole, or the commands say what is missing.
 
+mod given;
 mod images;
+mod names;
 mod shop;
+mod timescale;
 
 use self::{
     images::Image,

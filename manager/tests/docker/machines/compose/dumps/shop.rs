@@ -55,7 +55,7 @@ impl Shop {
     /// `variables` are further entries of the environment, and `labels` those of the labels.
     pub fn write_file(&self, variables: &str, labels: &str) {
         let (kind, path, check) = match self.image {
-            Image::Postgres | Image::NewPostgres => {
+            Image::Postgres | Image::NewPostgres | Image::Timescale => {
                 ("postgres", "postgresql/data", "pg_isready -h 127.0.0.1")
             }
             Image::MariaDb => (
@@ -98,7 +98,7 @@ volumes: {{ data: {{}} }}",
         let call = if self.image.is_postgres() {
             Database::Postgres.command("client -v ON_ERROR_STOP=1 -d shop")
         } else {
-            Database::MySql.command("client --comments shop")
+            Database::MySql.command("client --comments --binary-mode shop")
         };
         self.write("client.sh", &call);
         self.write("input.sql", sql);
@@ -108,7 +108,7 @@ volumes: {{ data: {{}} }}",
     /// Runs SQL as the application's user, over the network.
     pub fn sql_of_application(&self, sql: &str) -> String {
         let client = match self.image {
-            Image::Postgres | Image::NewPostgres => {
+            Image::Postgres | Image::NewPostgres | Image::Timescale => {
                 "PGPASSWORD=app psql -At -h $(hostname -i | cut -d\" \" -f1) -U app shop -c"
             }
             Image::MariaDb => "MYSQL_PWD=app mariadb -h 127.0.0.1 -u app shop -Ne",

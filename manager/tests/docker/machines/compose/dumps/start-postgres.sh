@@ -13,6 +13,9 @@ if ! [ -s "$PGDATA/PG_VERSION" ]; then
   initdb --no-sync --locale C --encoding UTF8 --wal-segsize 1 --username "$POSTGRES_USER" --pwfile /tmp/password \
     --auth-host "${AUTH_HOST:-trust}"
   echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
+  if [ -e /opt/database/lib/timescaledb.so ]; then
+    printf '%s\n' 'shared_preload_libraries = timescaledb' 'timescaledb.telemetry_level = off' >> "$PGDATA/postgresql.conf"
+  fi
 
   pg_ctl start --wait --options '-c listen_addresses= -k /tmp'
   sleep "${FIRST_START_SECONDS:-0}"

@@ -172,7 +172,8 @@ impl Down {
 }
 
 /// Returns the volumes that the Compose files declare as external, if there are files. These may
-/// be newer than the last deployment.
+/// be newer than the last deployment. A project that is named with `-p` needs no readable files, as
+/// with Compose.
 fn external_in_files(
     mut search: Search,
     stack: &str,
@@ -180,15 +181,17 @@ fn external_in_files(
 ) -> Result<Vec<String>, Failure> {
     search.source.stored = stored_project.variables();
     use_options_of_adoption(&mut search, stored_project);
-    search.name = Some(stack.to_owned());
+    let is_named = search.name.replace(stack.to_owned()).is_some();
     if find_files(&search).is_err() {
         return Ok(Vec::new());
     }
-    load_project(&search).and_then(|project| project.external_volumes()).map_err(|error| {
-        Failure::Invalid(one_line(&format!(
-            "cannot tell which volumes are external: {error}; correct that, or run 'skep down --volumes -p {stack}' in a folder without Compose files"
-        )))
-    })
+    match load_project(&search).and_then(|project| project.external_volumes()) {
+        Ok(names) => Ok(names),
+        Err(_) if is_named => Ok(Vec::new()),
+        Err(error) => Err(Failure::Invalid(one_line(&format!(
+            "cannot tell which volumes are external: {error}; correct that, or run 'skep down --volumes -p {stack}'"
+        )))),
+    }
 }
 
 /// A plain `docker compose up` would run on the data from before the first `skep up`.

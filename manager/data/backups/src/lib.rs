@@ -14,6 +14,7 @@
 #![warn(missing_docs)]
 
 mod accept;
+mod bound_volumes;
 mod choice;
 mod client;
 mod doubts;

@@ -66,6 +66,9 @@ impl Runner {
         }
         // Unlike a probe, this works while the repository is full or locked.
         self.backups.volumes.check_node(&self.run.node_id)?;
+        for name in self.run.names() {
+            self.check_bound_volumes(&name).await?;
+        }
         let transfer_id = self.new_id();
         self.begin(|_, run| {
             run.transfer_id = transfer_id;

@@ -384,7 +384,7 @@ impl Runner {
     /// can have no mark. A host path has none.
     async fn confirmed_mark(&self, name: &str) -> Result<Option<DataMark>> {
         if !is_volume(name) {
-            return Ok(None);
+            return self.check_bound_volumes(name).await.map(|()| None);
         }
         let volumes = &self.backups.volumes;
         let BackupRun { node_id, hostname, .. } = &self.run;

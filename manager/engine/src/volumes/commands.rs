@@ -41,6 +41,9 @@ impl Volumes {
         match command.action() {
             Action::PullImage => self.docker.pull(&command.image, &command.registry_auth).await,
             Action::FindPaths => {
+                for (volume, path) in command.volume_names.iter().zip(&command.paths) {
+                    self.docker.check_binds(volume, path).await?;
+                }
                 let found = self.find_paths(command.paths.clone()).await?;
                 output.send_data(found.encode_to_vec().into()).await;
                 Ok(())

@@ -225,6 +225,20 @@ impl Docker {
         .await
     }
 
+    /// Fails if the volume exists, and does not bind the host path. The engine ignores the options
+    /// of a mount once it has created the volume.
+    pub async fn check_binds(&self, name: &str, path: &str) -> Result<(), Status> {
+        let Some(volume) = self.volume(name).await? else { return Ok(()) };
+        let (bound, wanted) = (volume.bound_path().map(Path::to_owned), PathBuf::from(path));
+        if blocking(move || Ok(bound.is_some_and(|it| resolved(&it) == resolved(&wanted)))).await? {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "volume {name} was created with other options, so its data is not in {path}; write the \
+             options that 'docker volume inspect {name}' shows, or give the volume another name"
+        )))
+    }
+
     pub async fn containers_with(&self, filters: &Value) -> Result<Vec<Container>, Status> {
         let filters = encoded(&filters.to_string());
         self.read(get(&format!("/containers/json?all=1&filters={filters}"))).await

@@ -248,6 +248,12 @@ async fn a_bound_volume_is_paused_for_drilled_and_dumped() {
     machine.refuses(restore, 1, "container reader still uses volume home_media");
     machine.sh(&format!("docker rm --force reader && {restore}"));
     machine.sh_until("skep exec home_media cat /data/file", "saved");
+
+    // The engine keeps the old folder, so a backup of the new one would not have the data.
+    machine.sh("mkdir srv/other");
+    file["volumes"]["media"]["driver_opts"]["device"] = "/var/lib/srv/other".into();
+    assert!(up(machine, "home", &file, "").contains("does not get /var/lib/srv/other"));
+    machine.refuses("skep backup run --quiet home_media", 1, "was created with other options");
 }
 
 #[tokio::test(flavor = "multi_thread")]

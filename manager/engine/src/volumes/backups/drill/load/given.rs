@@ -1,11 +1,11 @@
 //! Loads a dump with the user's command. Its exit code proves little, so the result is compared
 //! with the dump, if Skep can read that and log in.
 
-use std::{os::unix::fs::MetadataExt as _, path::Path};
+use std::path::Path;
 
 use skep_objects::databases::Database;
 use skep_sql_dump::{errors, rows::Question};
-use walkdir::WalkDir;
+use walkdir::{WalkDir, os::unix::MetadataExt as _};
 
 use super::{
     super::{config::Check, container::Container, is_restore},

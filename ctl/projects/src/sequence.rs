@@ -203,6 +203,8 @@ impl Sequence {
             volumes::refuse_obstacles(&obstacles.obstacles, &empty_paths)?;
         }
         messages.warn_of_all(ports::ipv6_warning(file, running, obstacles.ipv6_hostnames));
+        let unsupported = obstacles.unsupported_names.iter();
+        messages.warn_of_all(unsupported.map(|name| volumes::unsupported_warning(name)));
         anonymous::check(connection, &request).await?;
 
         let merges = Merges::check(connection, merges).await?;

@@ -3998,6 +3998,9 @@ pub struct ListStackObstaclesRequest {
     /// Whether the client has data of the project, so that it has run under Compose even if no node shows that.
     #[prost(bool, tag = "5")]
     pub has_run: bool,
+    /// The external volumes whose files the backups would save. Only a node knows their options.
+    #[prost(string, repeated, tag = "6")]
+    pub saved_external_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListStackObstaclesResponse {
@@ -4019,6 +4022,9 @@ pub struct ListStackObstaclesResponse {
         ::prost::alloc::string::String,
         ImageVolumes,
     >,
+    /// Those of saved_external_names whose files a node cannot read. Empty without a repository.
+    #[prost(string, repeated, tag = "5")]
+    pub unsupported_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The paths that an image declares with VOLUME.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4126,7 +4132,8 @@ pub struct VolumeCommand {
     /// For UNPACK_PLAIN, FIND_PATHS and CREATE_PATHS.
     #[prost(string, repeated, tag = "16")]
     pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For FIND_LEFTOVERS. PROBE has the data of the backup in volume_names.
+    /// For FIND_LEFTOVERS. PROBE has the data of the backup in volume_names. FIND_PATHS fails if one of these volumes
+    /// exists, and does not bind the path with the same index.
     #[prost(string, repeated, tag = "17")]
     pub volume_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "18")]

@@ -13,9 +13,10 @@ use skep_ctl_base::{
     stored,
 };
 use skep_objects::{
+    backups::{BackupPolicy, CANNOT_SAVE},
     data_group::DataGroup,
     host_paths::{self, is_compose},
-    labels::STACK,
+    labels::{STACK, VOLUME_BACKUP_ONLY},
     sticky,
     volumes::{mounts, spec_name},
     writers::mounted_volumes,
@@ -137,13 +138,32 @@ pub async fn obstacles(
     let specs = Vec::from_iter(file.services.iter().filter_map(|service| service.spec.as_ref()));
     check_leader(connection, stack, &specs).await?;
     let networks = file.networks.iter().filter_map(|network| network.annotations.as_ref());
+    let (own, mut external) = volume_names(stack, &specs);
+    let saved = BTreeSet::from_iter(specs.iter().flat_map(|spec| saved_files(spec)));
+    external.retain(|name| saved.contains(name));
     let request = ListStackObstaclesRequest {
         stack: stack.to_owned(),
-        volume_names: volume_names(stack, &specs).0,
+        volume_names: own,
+        saved_external_names: external,
         network_names: networks.map(|network| network.name.clone()).collect(),
         ..Default::default()
     };
     leftovers(connection, request).await
+}
+
+/// Returns the volumes and host paths that the backups of a service save as files.
+fn saved_files(spec: &ServiceSpec) -> Vec<String> {
+    let policy = BackupPolicy::with_repository(spec);
+    policy.map_or_else(Vec::new, |it| it.select(spec.task.as_deref(), spec_name(spec), 1).files)
+}
+
+/// Returns the warning for an external volume that no backup can have.
+pub fn unsupported_warning(name: &str) -> String {
+    format!(
+        "{CANNOT_SAVE} {name} (an external volume with a driver or options); mount its path \
+         instead, or save that data in another way and list the other mounts of its service in \
+         the label {VOLUME_BACKUP_ONLY}"
+    )
 }
 
 /// Refuses a project that still runs under `docker compose`. `empty_paths` are those that would get

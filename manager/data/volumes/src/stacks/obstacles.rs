@@ -21,11 +21,12 @@ use skep_proto::{
     },
     swarmkit::{Node, Service},
 };
+use skep_records::backups::repository;
 
 use super::QUESTIONS_MAX;
 use crate::{
     Volumes,
-    error::{Result, refuse},
+    error::{Result, VolumeError, refuse},
     inventory,
     nodes::check_reachable,
     operation::tasks_on,
@@ -45,7 +46,8 @@ impl Volumes {
     ) -> Result<ListStackObstaclesResponse> {
         let ListStackObstaclesRequest { stack, volume_names, network_names, image_names, .. } =
             request;
-        match volume_names.len() + network_names.len() + image_names.len() {
+        let external_names = &request.saved_external_names;
+        match volume_names.len() + network_names.len() + image_names.len() + external_names.len() {
             0 => return Ok(ListStackObstaclesResponse::default()),
             1..=NAMES_MAX => {}
             _ => return refuse(format!("a stack may have {NAMES_MAX} volumes and networks")),
@@ -91,7 +93,29 @@ impl Volumes {
         // The plan must know these volumes, and the inventory may be seconds behind.
         self.store.batch(&copies, inventory::add).await;
         obstacles.truncate(OBSTACLES_MAX);
-        Ok(ListStackObstaclesResponse { obstacles, image_digests, ipv6_hostnames, image_volumes })
+        Ok(ListStackObstaclesResponse {
+            obstacles,
+            image_digests,
+            ipv6_hostnames,
+            image_volumes,
+            unsupported_names: self.unsupported(external_names).await,
+        })
+    }
+
+    /// Returns those of the volumes whose files a node cannot save, because they have a driver or
+    /// options there. Without a repository, nobody expects backups.
+    async fn unsupported(&self, names: &[String]) -> Vec<String> {
+        if names.is_empty() || !matches!(repository(&self.store.view()), Ok(Some(_))) {
+            return Vec::new();
+        }
+        let nodes = self.nodes_to_ask(names);
+        let pairs = names.iter().flat_map(|name| nodes.iter().map(move |node| (name, node)));
+        let asked = Vec::from_iter(pairs.map(|(name, node)| async move {
+            let found = self.identify(&node.id, name).await;
+            matches!(found, Err(VolumeError::Refused(_))).then(|| name.clone())
+        }));
+        let answers: Vec<_> = stream::iter(asked).buffered(QUESTIONS_MAX).collect().await;
+        Vec::from_iter(BTreeSet::from_iter(answers.into_iter().flatten()))
     }
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {

@@ -209,6 +209,28 @@ async fn each_mount_with_data_is_restored_or_named_as_not_saved() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_external_volume_with_options_is_named_and_costs_no_other_its_backup() {
+    let Some(machine) = &machine_with_repository().await else { return };
+    machine.sh("mkdir home share; docker volume create -o type=none -o o=bind -o device=/var/lib/share media");
+    let service = idle_service(vec!["db:/db".into(), "media:/media".into()], None);
+    let mut file = json!({ "services": { "app": service }, "volumes": { "db": {}, "media": { "external": true } } });
+
+    assert!(up(machine, "home", &file, "").contains("the backups cannot save media"));
+    machine.sh("skep exec home_app sh -c 'echo saved > /db/file'");
+    machine.refuses("skep backup run --quiet", 1, "is saved, but it has left out media");
+    assert!(machine.sh("skep ps -p home --format '{{.Backup}}'").contains("without media"));
+    machine.sh(
+        "skep exec home_app rm /db/file && skep volume restore --quiet --yes --stop --mix home_db",
+    );
+    machine.sh_until("skep exec home_app cat /db/file", "saved");
+
+    file["services"]["app"]["labels"] =
+        json!({ "skep.volume-backup": "pause", "skep.volume-backup.only": "/db" });
+    assert!(!up(machine, "home", &file, "").contains("media"));
+    machine.sh_until("skep backup run --quiet && echo all-saved", "all-saved");
+}
+
 /// A project whose services have one bound volume each, in `/var/lib/srv`.
 fn bound_project(machine: &Machine, services: &[(&str, &str)]) -> Value {
     let mut file = json!({ "services": {}, "volumes": {} });

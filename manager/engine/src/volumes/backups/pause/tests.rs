@@ -26,7 +26,7 @@ impl Node {
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("file"), "data").unwrap();
         let volumes = Volumes::new(engine, root.path().to_owned(), watch::Sender::default());
-        let parts = [volumes.part(VOLUME, 1).await.unwrap()];
+        let parts = [volumes.part(VOLUME, 1, &Progress::default()).await.unwrap()];
         Node { root, volumes, parts }
     }
 
@@ -58,6 +58,7 @@ async fn a_writer_that_is_not_a_task_prevents_the_copy() {
     node.add_container("running container", true);
     let status = node.volumes.writers(&node.parts).await.unwrap_err();
     assert_eq!(status.message(), "container user can write to data, and is not a task; stop it");
+    assert_eq!(node.parts[0].progress.borrow().failed_name, VOLUME);
 }
 
 #[tokio::test]

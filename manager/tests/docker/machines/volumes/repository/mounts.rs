@@ -231,6 +231,22 @@ async fn an_external_volume_with_options_is_named_and_costs_no_other_its_backup(
     machine.sh_until("skep backup run --quiet && echo all-saved", "all-saved");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_another_container_writes_to_costs_no_other_its_backup() {
+    let Some(machine) = &machine_with_repository().await else { return };
+    for mode in ["pause", "stop"] {
+        machine.sh(&format!("mkdir {mode}"));
+        let service = idle_service(vec!["db:/db".into(), "media:/media".into()], Some(mode));
+        let file = json!({ "services": { "app": service }, "volumes": { "db": {}, "media": {} } });
+        up(machine, mode, &file, "");
+        machine.sh(&format!("docker run --detach -v {mode}_media:/media {IMAGE} sleep 999"));
+
+        let run = format!("skep backup run --quiet {mode}_app");
+        machine.refuses(&run, 1, &format!("is saved, but it has left out {mode}_media"));
+        machine.sh(&format!("skep backup ls {mode}_db | grep files"));
+    }
+}
+
 /// A project whose services have one bound volume each, in `/var/lib/srv`.
 fn bound_project(machine: &Machine, services: &[(&str, &str)]) -> Value {
     let mut file = json!({ "services": {}, "volumes": {} });

@@ -122,13 +122,19 @@ fn all_volumes_are_restored_only_after_a_yes() {
     assert!(printed.ends_with("Started the restore of db\n"), "{printed}");
 
     let warnings = vec!["db cannot be restored: no node is ready".to_owned()];
+    let skipped_volumes = vec!["db".to_owned()];
     answer(
         &daemon,
         "RestoreBackups",
-        BackupRuns { runs: Vec::new(), warnings, ..Default::default() },
+        BackupRuns { warnings, skipped_volumes, ..Default::default() },
     );
     let printed = daemon.skep(&["volume", "restore", "--all", "--yes"]);
     assert!(printed.contains("no node is ready") && printed.ends_with("exit 1\n"), "{printed}");
+
+    let warnings = vec!["no service claims the backups of old".to_owned()];
+    answer(&daemon, "RestoreBackups", BackupRuns { warnings, ..Default::default() });
+    let printed = daemon.skep(&["volume", "restore", "--all", "--yes"]);
+    assert!(printed.contains("of old") && printed.ends_with("needs a restore.\n"), "{printed}");
 }
 
 #[test]

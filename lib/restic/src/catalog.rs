@@ -7,7 +7,8 @@
 //! If a repair of the repository removes one of them later, the others still count.
 //!
 //! Receipts are in the main repository, which no worker can open. A worker chooses what its own
-//! repository has. So the receipt of such a snapshot names the worker, and has a digest of the tags.
+//! repository has. So the receipt of such a snapshot names the worker, and has a digest of the
+//! snapshot's tags.
 
 use std::{
     cmp::Reverse,

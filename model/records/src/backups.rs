@@ -135,8 +135,8 @@ pub fn may_have_backup(tables: &Tables, volume: &str) -> bool {
         .any(|status| !matches!(status, Ok(BackupStatus { last: None, .. })))
 }
 
-/// Clears the schedule and the failures of a status. Damage stays until a check has passed, a failed
-/// drill until another drill has passed, and a failed backup until the data has a new one.
+/// Clears the schedule and the failures of a status. Damage stays until a check has passed, a
+/// failed drill until another drill has passed, and a failed backup until the data has a new one.
 pub fn unscheduled(status: BackupStatus) -> BackupStatus {
     let status = BackupStatus { schedule: String::new(), next_at: 0, overdue_at: 0, ..status };
     let is_of_data = status.kind() == Kind::Volumes;

@@ -185,9 +185,9 @@ fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
         .map_err(|error| Failure::Invalid(format!("cannot list the data of the backup: {error}")))
 }
 
-/// Prints the list. Fails if some data has no backup, a much smaller or incomplete one, one whose run
-/// has left other data out, or one on which a drill has failed. Also fails if the state lacks the
-/// service of a newer backup.
+/// Prints the list. Fails if some data has no backup, a much smaller or incomplete one, one whose
+/// run has left other data out, or one on which a drill has failed. Also fails if the state lacks
+/// the service of a newer backup.
 pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     if data.is_empty() {
         return Ok(());

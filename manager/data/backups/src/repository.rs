@@ -254,8 +254,8 @@ impl Backups {
     }
 
     /// Probes the repository from nodes, and returns a message for each node that cannot use it. A
-    /// probe gives the node the storage's keys, so only nodes with labelled volumes and the managers'
-    /// machines are probed.
+    /// probe gives the node the storage's keys, so only nodes with labelled volumes and the
+    /// managers' machines are probed.
     async fn probe_nodes(&self) -> Vec<String> {
         let node_ids: Vec<String> = {
             let view = self.volumes.store.view();

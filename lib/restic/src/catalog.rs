@@ -137,6 +137,8 @@ pub struct Catalog {
     pub unconfirmed: Vec<Backup>,
     /// Snapshots that were copied from a backup into another repository, for a restore or a drill.
     pub copies: Vec<Backup>,
+    /// What the receipts say about backups whose snapshots are gone. They do not name the volume.
+    gone: Vec<Backup>,
     /// The ID of each backup's receipt.
     receipts: BTreeMap<String, String>,
     /// The stack of each backup that has one.
@@ -180,6 +182,9 @@ impl Catalog {
             let swarm = receipt.hostname.strip_prefix(HOST_PREFIX).unwrap_or_default();
             let history = value(receipt, "history").unwrap_or_default();
             *lost_parts.entry((swarm, history.to_owned())).or_default() += 1;
+            let worker_id = value(receipt, "worker").unwrap_or_default().to_owned();
+            let backup = Backup { swarm: swarm.to_owned(), worker_id, ..Default::default() };
+            catalog.gone.push(confirmed(backup, receipt));
         }
 
         catalog.set_aside_incomplete_runs(&lost_parts);
@@ -235,6 +240,23 @@ impl Catalog {
         let mut seen = BTreeSet::new();
         let of_data = self.of_lineage(swarms).filter(|backup| backup.kind() != Kind::Swarm);
         of_data.filter(move |backup| seen.insert((&backup.volume, backup.slot)))
+    }
+
+    /// Returns the last backup of the same service, if its snapshot is gone and this is the newest
+    /// that is left of its data.
+    pub fn newer_but_gone(&self, backup: &Backup) -> Option<&Backup> {
+        let is_later =
+            |other: &&Backup| is_of_same_cluster(other, backup) && other.number > backup.number;
+        let gone = self.gone.iter().filter(|gone| {
+            is_of_same_cluster(gone, backup)
+                && gone.service_name == backup.service_name
+                && gone.created_at > backup.created_at
+        });
+        let gone = gone.max_by_key(|gone| gone.created_at)?;
+        let mut later = self.backups.iter().filter(is_later);
+        later
+            .all(|other| (&other.volume, other.slot) != (&backup.volume, backup.slot))
+            .then_some(gone)
     }
 
     /// All backups of the run that has made this one.

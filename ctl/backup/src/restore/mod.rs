@@ -98,10 +98,14 @@ impl Restore {
             return selected::restore(&mut session, objects?, options).await;
         }
         let stored = objects.as_ref().ok().and_then(stored_repository);
-        let listed = loaded.listed.take().filter(|_| self.rehearse);
-        let mut data = None;
-        let mut old_machines = if let Some((catalog, state)) = listed {
-            data = Some(rehearsal::data(&objects?, catalog, &state)?);
+        let data = match (&objects, loaded.listed.take()) {
+            (Ok(objects), Some((catalog, state))) => {
+                Some(rehearsal::data(objects, catalog, &state))
+            }
+            _ => None,
+        };
+        let mut old_machines = if self.rehearse && loaded.access.is_some() {
+            objects?;
             None
         } else if self.new_machines {
             Some(OldMachines::new(objects?))
@@ -137,13 +141,18 @@ impl Restore {
             session
                 .output
                 .line(format!("Workers would look for a manager at {}.", addresses(&facts)))?;
-            return data.map_or(Ok(()), |data| rehearsal::report(&mut session.output, &data));
+            return data.map_or(Ok(()), |data| rehearsal::report(&mut session.output, &data?));
         }
 
         let reply = session.connection.restore().restore_backup(request).await;
         let node_id = reply.map_err(Failure::call("restore the swarm"))?.into_inner().node_id;
         session.output.line(format!("Restored {}.", summary(&facts)))?;
         warn_about_users(&session.connection).await;
+        if let Some(Ok(data)) = &data
+            && let Some(warning) = rehearsal::unclaimed_warning(data)
+        {
+            warn(&warning);
+        }
         let removed = match &mut old_machines {
             Some(old_machines) => old_machines.remove(&mut session).await,
             None => Ok(()),

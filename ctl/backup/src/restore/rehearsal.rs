@@ -45,6 +45,8 @@ pub enum Found {
     Nothing,
     /// The backup is newer than the state, and no service of the state has its data.
     Unclaimed(Box<Backup>),
+    /// The newest backup that is left, after a later one has gone from the repository.
+    Outdated(Box<Backup>),
 }
 
 /// The result of the restore drills of a backup, at the time when the state was saved.
@@ -111,6 +113,9 @@ pub fn data(
                 };
                 let found = match saved.newest(spec, &selection, &name, slot) {
                     _ if is_declined(spec) || selection.declined.contains(&name) => Found::Declined,
+                    Some(backup) if catalog.newer_but_gone(backup).is_some() => {
+                        Found::Outdated(backup.clone().into())
+                    }
                     Some(backup) => {
                         Found::Backup(backup.clone().into(), Drilled::of(backup, &statuses))
                     }
@@ -118,7 +123,9 @@ pub fn data(
                     None => Found::Nothing,
                 };
                 let known = data.entry((name, slot)).or_insert(Found::Nothing);
-                if matches!(found, Found::Backup(..)) || matches!(known, Found::Nothing) {
+                if matches!(found, Found::Backup(..) | Found::Outdated(_))
+                    || matches!(known, Found::Nothing)
+                {
                     *known = found;
                 }
             }
@@ -126,7 +133,7 @@ pub fn data(
     }
 
     let claimed = BTreeSet::from_iter(data.values().filter_map(|found| match found {
-        Found::Backup(backup, _) => Some(backup.volume.clone()),
+        Found::Backup(backup, _) | Found::Outdated(backup) => Some(backup.volume.clone()),
         _ => None,
     }));
     let is_in_state = |backup: &Backup| {
@@ -169,6 +176,19 @@ impl Saved<'_> {
     }
 }
 
+/// Returns a warning that names the data which has backups, but which the state does not know.
+pub fn unclaimed_warning(data: &Data) -> Option<String> {
+    let unclaimed = data.iter().filter(|(_, found)| matches!(found, Found::Unclaimed(_)));
+    let names = Vec::from_iter(unclaimed.map(|((name, slot), _)| name_with_slot(name, *slot)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the repository has backups of {}, which this state does not know. Their projects \
+             would start empty, so first run 'skep volume restore --all', and follow its advice.",
+            names.join(", ")
+        )
+    })
+}
+
 /// Whether the operator of this state has accepted the backups of these other copies of its swarm.
 pub fn has_accepted(objects: &StoreSnapshot, others: &[&Backup]) -> bool {
     let writers = records::<BackupWriters>(objects).unwrap_or_default();
@@ -187,7 +207,7 @@ fn records<T: Typed>(objects: &StoreSnapshot) -> Result<Vec<T>, Failure> {
 
 /// Prints the list. Fails if some data has no backup, a much smaller or incomplete one, one whose
 /// run has left other data out, or one on which a drill has failed. Also fails if the state lacks
-/// the service of a newer backup.
+/// the service of a newer backup, or the newest backup is gone.
 pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
     if data.is_empty() {
         return Ok(());
@@ -202,7 +222,7 @@ pub fn report(output: &mut Output, data: &Data) -> Result<(), Failure> {
                 || *drilled == Drilled::Failed
         }
         Found::Declined => false,
-        Found::Nothing | Found::Unclaimed(_) => true,
+        Found::Nothing | Found::Unclaimed(_) | Found::Outdated(_) => true,
     };
     let gaps = data.iter().filter(|(_, found)| is_gap(found));
     let gaps = Vec::from_iter(gaps.map(|((name, slot), _)| name_with_slot(name, *slot)));
@@ -220,6 +240,7 @@ fn row((name, slot): &(String, u64), found: &Found) -> Value {
         Found::Backup(backup, _) if backup.shrunk_from_bytes > 0 => (Some(backup), "much smaller"),
         Found::Backup(backup, _) if backup.is_partial => (Some(backup), "partial run"),
         Found::Backup(backup, _) if backup.is_incomplete => (Some(backup), "incomplete dump"),
+        Found::Outdated(backup) => (Some(backup), "a newer one is gone"),
         Found::Unclaimed(backup) => (Some(backup), "no service in the state"),
         Found::Backup(backup, _) => (Some(backup), backup.kind().word()),
         Found::Declined => (None, "declined"),
@@ -235,7 +256,7 @@ fn row((name, slot): &(String, u64), found: &Found) -> Value {
             Found::Backup(_, Drilled::Never) => "never",
             Found::Backup(_, Drilled::Passed) => "passed",
             Found::Backup(_, Drilled::Failed) => "failed",
-            Found::Declined | Found::Nothing | Found::Unclaimed(_) => "",
+            Found::Declined | Found::Nothing | Found::Unclaimed(_) | Found::Outdated(_) => "",
         },
     })
 }

@@ -187,9 +187,15 @@ fn external_in_files(
     }
     match load_project(&search).and_then(|project| project.external_volumes()) {
         Ok(names) => Ok(names),
-        Err(_) if is_named => Ok(Vec::new()),
+        Err(error) if is_named => {
+            let text = format!(
+                "the Compose files cannot be read, so the last deployment decides which volumes are external: {error}"
+            );
+            eprintln!("Warning: {}", one_line(&text));
+            Ok(Vec::new())
+        }
         Err(error) => Err(Failure::Invalid(one_line(&format!(
-            "cannot tell which volumes are external: {error}; correct that, or run 'skep down --volumes -p {stack}'"
+            "cannot tell which volumes are external: {error}; correct that, as for 'skep up'"
         )))),
     }
 }

@@ -24,6 +24,8 @@ pub struct Choice {
 /// The volumes of a run that a restore leaves with data of another time.
 pub struct Mix {
     pub left_out: Vec<String>,
+    /// Those of them that the run has saved.
+    pub saved: Vec<String>,
     /// Whether they were saved at one moment, so that the service may rely on that.
     pub is_harmful: bool,
     pub cause: Cause,
@@ -46,10 +48,16 @@ impl Mix {
     /// Returns the error message that explains why this volume's backup is not restored, and which
     /// option to add to `skep volume restore`.
     pub fn refusal(&self, name: &str) -> String {
-        let saved = match self.cause {
-            Cause::LeftOut => "without",
-            _ => "at the same moment as",
-        };
+        if matches!(self.cause, Cause::LeftOut) {
+            let mut unsaved = self.left_out.clone();
+            unsaved.retain(|name| !self.saved.contains(name));
+            let together = if self.saved.is_empty() { "" } else { " --together" };
+            return format!(
+                "{name} was saved without {}, and may not work with their data of another time; \
+                 choose a run of all with --id, or add --mix{together}",
+                unsaved.join(", ")
+            );
+        }
         let advice = match self.cause {
             Cause::NotNamed => "add --together to restore them too, or --mix",
             Cause::OtherRun | Cause::LeftOut => "choose a run of all with --id, or add --mix",
@@ -58,7 +66,7 @@ impl Mix {
             }
         };
         format!(
-            "{name} was saved {saved} {}, and may not work with their data of another time; {advice}",
+            "{name} was saved at the same moment as {}, and may not work with their data of another time; {advice}",
             self.left_out.join(", ")
         )
     }
@@ -145,6 +153,7 @@ impl Choice {
                 left_out.push(part.volume.clone());
             }
         }
+        let saved = left_out.clone();
         let cause = if has_lost_part(&self.catalog, backup) {
             Cause::Lost
         } else if backup.is_partial {
@@ -170,12 +179,15 @@ impl Choice {
         }
         left_out.sort();
         left_out.dedup();
+        // What the run could not save is no longer backed up.
+        let is_resolved = matches!(cause, Cause::LeftOut) && left_out.len() == saved.len();
+        let cause = if is_resolved { Cause::NotNamed } else { cause };
         // These two modes save all volumes at one moment. Without a policy, the mode is unknown.
         let policy = service(tables, &backup.service_name)
             .and_then(|service| skep_records::backups::policy(tables, service));
         let is_harmful =
             policy.is_none_or(|policy| matches!(policy.mode, Mode::Stop | Mode::Pause));
-        Some(Mix { left_out, is_harmful, cause })
+        Some(Mix { left_out, saved, is_harmful, cause })
     }
 }
 

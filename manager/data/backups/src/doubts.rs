@@ -15,6 +15,7 @@ use skep_resource_usage::Samples;
 use skep_restic::{
     catalog::{is_of_same_cluster, series},
     history::have_diverged,
+    workers,
 };
 use skep_store::Tables;
 use skep_volumes::{kept, users};
@@ -28,6 +29,7 @@ pub fn of_run(tables: &Tables, samples: &Samples, choice: &Choice, run: &BackupR
         doubts.extend(shrunk(backup));
         doubts.extend(failed_drill(tables, backup));
         doubts.extend(other_line(choice, backup));
+        doubts.extend(newer_but_gone(choice, backup));
         // A restore under another name replaces nothing.
         if run.concerns(&backup.volume) {
             doubts.extend(kept_data(tables, samples, backup));
@@ -47,6 +49,20 @@ fn shrunk(backup: &Backup) -> Option<String> {
         "backup {} is much smaller than an earlier one; see 'skep backup ls {}'",
         backup.short_id(),
         backup.volume
+    ))
+}
+
+fn newer_but_gone(choice: &Choice, backup: &Backup) -> Option<String> {
+    let gone = choice.catalog.newer_but_gone(backup)?;
+    let place = match &*gone.worker_id {
+        "" => "the repository".to_owned(),
+        id => format!("the folder {}, which may be missing", workers::folder(id)),
+    };
+    Some(format!(
+        "{} was also saved at {}, after backup {}, but that backup is gone from {place}",
+        gone.service_name,
+        jiff::Timestamp::from_second(gone.created_at).unwrap_or_default(),
+        backup.short_id()
     ))
 }
 

@@ -11,6 +11,9 @@ use skep_volumes::{VolumeError, lack_of_room};
 
 use crate::worker::Runner;
 
+const TO_DECLINE: &str =
+    ". To do without that data, list the other mounts in the label skep.volume-backup.only";
+
 /// The error of a step of a backup.
 pub struct StepError {
     pub error: VolumeError,
@@ -69,15 +72,13 @@ impl Runner {
             return Ok(());
         };
         let lack = format!("{} has room for {lack}", self.run.hostname);
+        let error =
+            self.for_deployers(VolumeError::Refused(format!("{lack}; free some space there")));
         let fitting = fitting(&copies);
         if fitting.is_empty() {
-            return Err(VolumeError::Refused(format!("{lack}; free some space there")).into());
+            return Err(error.into());
         }
 
-        let error = self.for_deployers(VolumeError::Refused(format!(
-            "{lack}; free some space there, or list the other mounts in the label \
-             skep.volume-backup.only"
-        )));
         let leave_out_others = |run: &mut BackupRun| {
             for (index, name) in run.names().iter().enumerate() {
                 if !fitting.contains(&index) {
@@ -126,7 +127,7 @@ pub fn explanation(run: &BackupRun) -> Option<String> {
         format!("it has left out {}, because {error}", names.join(", "))
     };
     let sentences = Vec::from_iter(by_error.into_iter().map(sentence));
-    (!sentences.is_empty()).then(|| sentences.join(". Also, "))
+    (!sentences.is_empty()).then(|| sentences.join(". Also, ") + TO_DECLINE)
 }
 
 /// Returns the message of a run that has failed with this error. The run gets its left-out parts

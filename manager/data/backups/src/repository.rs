@@ -1,6 +1,6 @@
 //! The operator's calls about the repository and its content.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{
     StreamExt as _, TryStreamExt as _,
@@ -32,6 +32,7 @@ use skep_restic::{
 };
 use skep_store::{Tables, Tx};
 use skep_volumes::{Result, Rights, VolumeError, listing, refuse, why_silent};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Backups, keys, local_data, maintenance::record_damage, runs, sources, stored_repository,
@@ -51,6 +52,9 @@ const PROBED_MAX: usize = 20;
 /// The maximum number of listed backups, which keeps a reply below the message size limit.
 const LISTED_MAX: usize = 10_000;
 const PART_BYTES: usize = 256 << 10;
+/// How long a change of the repository waits for a backup of the state, and how often it looks.
+const STATE_TIMEOUT: Duration = Duration::from_secs(25);
+const STATE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Backups {
     /// Opens or initializes a repository, and stores it. A replacement without an access keeps the
@@ -86,6 +90,7 @@ impl Backups {
         }
 
         prepared.access.lock_owner.clear();
+        let is_another = before.as_ref().is_some_and(|before| before.id != prepared.id);
         let add = |tx: &mut Tx| -> Result<()> {
             let old = replaced(tx, request.replace)?;
             // The new record has parts of the one that was read before the storage was opened.
@@ -107,6 +112,9 @@ impl Backups {
             };
             Ok(save(tx, &new)?)
         };
+        if is_another {
+            self.wait_for_saved_state().await;
+        }
         store.update(add).await?;
         warnings.extend(self.probe_nodes().await);
         Ok(RepositorySummary { is_new: prepared.is_new, warnings, ..summary(&store.view())? })
@@ -138,7 +146,21 @@ impl Backups {
             }
             forget_results(tx).map(|()| removed)
         };
+        self.wait_for_saved_state().await;
         Ok(self.volumes.store.update(remove).await?)
+    }
+
+    /// Waits a while if only the state is being saved. That starts by itself after many commands,
+    /// and must not make the next one fail.
+    async fn wait_for_saved_state(&self) {
+        let is_saving = || {
+            let open = open_runs(&self.volumes.store.view());
+            !open.is_empty() && open.iter().all(|run| run.kind() == Kind::Swarm)
+        };
+        let began = Instant::now();
+        while is_saving() && began.elapsed() < STATE_TIMEOUT {
+            sleep(STATE_INTERVAL).await;
+        }
     }
 
     /// Lists the backups in the repository, in the order in which a restore prefers them.

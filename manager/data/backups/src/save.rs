@@ -28,6 +28,7 @@ use skep_proto::{
         volume_command::Action,
         volume_operation,
     },
+    swarmkit::Node,
 };
 use skep_records::{
     backups::{lineage, status_key},
@@ -114,6 +115,12 @@ impl Runner {
     /// Enters the first phase of the mode, if the data is right and the repository accepts writes.
     async fn begin_backup(&mut self) -> StepResult {
         check_window(self.run.start_before, self.backups.now())?;
+        // A run whose pin cannot be read has no node, and fails with that error below.
+        let node_id = &self.run.node_id;
+        if !node_id.is_empty() && self.store().view().get_text::<Node>(node_id).is_none() {
+            let why = "the node with its data was removed; run 'skep volume restore --all'";
+            return Err(VolumeError::Refused(why.into()).into());
+        }
         for name in self.run.names() {
             self.confirmed_mark(&name).await.map_err(of_part(&name))?;
             check_idle(&self.store().view(), &name)

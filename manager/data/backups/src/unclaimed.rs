@@ -4,9 +4,12 @@
 use skep_diagnosis::finding::command;
 use skep_objects::{containers::service, data_names};
 use skep_placement::pins;
-use skep_proto::skep::{Backup, BackupRuns, BackupStatus, backup, backup_run::Kind};
+use skep_proto::skep::{
+    Backup, BackupRuns, BackupStatus, backup,
+    backup_run::{Kind, Phase},
+};
 use skep_records::{
-    backups::{status_key, writers},
+    backups::{runs, status_key, writers},
     get_readable,
 };
 use skep_restic::history;
@@ -18,10 +21,15 @@ use crate::choice::Choice;
 /// Adds warnings to the plan. Data that is newer than the restored state also counts as skipped.
 /// The project of any other was removed on purpose.
 pub fn report(tables: &Tables, choice: &Choice, plan: &mut BackupRuns) -> Result<()> {
+    // Data that was restored before its project was deployed has no status yet.
+    let mut restores = runs(tables);
+    restores.retain(|run| (run.kind(), run.phase()) == (Kind::Restore, Phase::Done));
+    restores.extend(plan.runs.iter().cloned());
+
     let mut of_removed = Vec::new();
     for backup in choice.catalog.newest_of_data(&choice.swarms) {
         let name = &backup.volume;
-        if plan.skipped_volumes.contains(name) || plan.runs.iter().any(|run| run.concerns(name)) {
+        if plan.skipped_volumes.contains(name) || restores.iter().any(|run| run.concerns(name)) {
             continue;
         }
         let is_saved_now = choice.source(name, backup.slot).is_some();
@@ -73,5 +81,9 @@ fn advice(backup: &Backup, is_deployed: bool) -> String {
     } else {
         format!("deploy {service_name} again, and then run '{}'", restore(&["--stop"]))
     };
-    format!("{volume} has a backup, but is newer than the state that was restored; {steps}")
+    let load = match backup.kind() {
+        backup::Kind::Dump => ", with --load if it is a dump of your own command",
+        _ => "",
+    };
+    format!("{volume} has a backup, but is newer than the state that was restored; {steps}{load}")
 }

@@ -204,6 +204,9 @@ stop_events() { client -e 'set global event_scheduler = off' || true; }
 
 list_databases() { list "select schema_name $DATABASES order by 1"; }
 
+# $1 is a line of list_databases.
+name_database() { printf '%b\n' "$1"; }
+
 is_administrator() { client -e "select current_user() like 'root@%'"; }
 
 # $1 is empty, or a line of list_databases.

@@ -42,6 +42,9 @@ list_databases() {
     from pg_database where datallowconn order by datname"
 }
 
+# $1 is a line of list_databases.
+name_database() { client -d "$1" -c 'select current_database()'; }
+
 is_administrator() { client -c 'select rolsuper::int from pg_roles where rolname = current_user'; }
 
 # $1 is empty, or a line of list_databases.

@@ -105,3 +105,47 @@ async fn a_project_that_is_deployed_again_without_its_data_is_noticed() {
     swarm.finish(Kind::Volumes).await;
     assert_eq!(verdict(&swarm), Verdict::Shrunk);
 }
+
+#[tokio::test(start_paused = true)]
+async fn data_that_was_restored_before_its_project_was_deployed_is_not_named_again() {
+    let mut swarm = Swarm::with_backup().await;
+    swarm.add_backup(&Backup { size_bytes: 0, ..later(&swarm, "new_data", "new") }, "", 1);
+    swarm.restore_state().await;
+    let volumes = vec!["new_data".into()];
+    let request = RestoreBackupsRequest { volumes, node_id: "node1".into(), ..Default::default() };
+    swarm.end_of(swarm.backups.restore(&request, None).await.unwrap().runs[0].number).await;
+
+    let spec = service("new").label("skep.volume-backup=files").volume("new_data");
+    swarm.create(spec.on("node1")).await;
+    pass(20).await;
+
+    assert_eq!(swarm.restore_all().await.skipped_volumes, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_has_a_doubt_if_a_newer_backup_is_gone() {
+    let swarm = Swarm::with_backup().await;
+    let newer = swarm.finish(Kind::Volumes).await.volumes.remove(0).backup.unwrap();
+    pass(5).await;
+    swarm.nodes.repository.content().snapshots.retain(|(one, _)| one.id != newer.id);
+    let request = RestoreBackupsRequest {
+        volumes: vec!["data".into()],
+        stop: true,
+        dry_run: true,
+        ..Default::default()
+    };
+
+    let plan = swarm.backups.restore(&request, None).await.unwrap();
+
+    assert!(plan.has_doubt && plan.warnings[0].contains("the folder worker-node1"), "{plan:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_on_a_removed_node_fails_at_once_and_names_the_restore() {
+    let swarm = Swarm::with_backup().await;
+    let id = "node1".parse().unwrap();
+    swarm.store.update(|tx| tx.delete::<skep_proto::swarmkit::Node>(&id)).await.unwrap();
+    let run = swarm.finish(Kind::Volumes).await;
+    assert!(run.ended_at - run.started_at < 5, "{run:?}");
+    assert_failed(run, "skep volume restore --all");
+}

@@ -128,3 +128,12 @@ async fn replacing_the_repository_without_a_url_changes_only_its_settings() {
     assert_eq!(swarm.backups.access().unwrap().password, "secret");
     assert!(swarm.status(Kind::Volumes).last.is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_of_the_state_only_delays_a_change_of_the_repository() {
+    let swarm = Swarm::with_backup().await;
+    swarm.start_run(Kind::Swarm).await;
+    swarm.backups.add(replacement("/other", "new")).await.unwrap();
+    swarm.start_run(Kind::Swarm).await;
+    swarm.backups.remove().await.unwrap();
+}

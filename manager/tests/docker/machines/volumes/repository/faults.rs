@@ -183,15 +183,17 @@ impl<'m> Scene<'m> {
         assert_eq!(self.container(), container);
     }
 
-    /// Nothing is stopped if the repository is down, or refuses the nodes' password.
+    /// Nothing is stopped if the repository is down, or refuses the worker's password.
     fn check_refusals(&mut self) {
         let container = self.container();
         self.leader.sh("skep service update --detach --label-add skep.volume-backup=stop \
              --label-rm skep.volume-backup.command shop_db");
-        // restic removes a key only if there is no lock, and the kills have left some.
-        self.leader.sh(". ./restic.env; restic unlock --remove-all && \
-             restic key remove $(restic key list | awk '$2 == \"skep\" { print $1 }')");
-        self.leader.refuses(BACKUP, 1, "the password does not open the repository");
+        let entries = self.storage.bucket_folder(super::BUCKET).read_dir().unwrap();
+        for keys in entries.map(|entry| entry.unwrap().path().join("keys")).filter(|it| it.exists())
+        {
+            std::fs::remove_dir_all(keys).unwrap();
+        }
+        self.leader.refuses(BACKUP, 1, "the key of worker-");
         self.storage.kill();
         self.leader.refuses(BACKUP, 1, "cannot reach the repository");
         assert_eq!(self.container(), container);

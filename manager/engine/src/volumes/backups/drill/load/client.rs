@@ -112,12 +112,13 @@ impl Client<'_> {
 
     /// Describes the databases, tables or rows of the dump that the server lacks. Tables for which
     /// the dump names no database are compared with the best match among `candidates`, which are
-    /// lines of `list_databases`.
+    /// lines of `list_databases`. `found_in` gets each candidate that has all tables.
     pub async fn differences(
         &self,
         dump: &Dump,
         question: Question,
         candidates: &[&str],
+        found_in: &mut Vec<String>,
     ) -> Step<Vec<String>> {
         let mut differences = Vec::new();
         for database in &dump.contents.databases {
@@ -131,6 +132,7 @@ impl Client<'_> {
                 let is_complete = missing.is_empty();
                 answers.push((missing, output, exit));
                 if is_complete {
+                    found_in.extend(is_searched.then(|| (*candidate).to_owned()));
                     break;
                 }
             }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use skep_objects::databases::Database;
+use skep_objects::{databases::Database, quote::bare};
 use skep_sql_dump::{errors, rows::Question};
 use walkdir::{WalkDir, os::unix::MetadataExt as _};
 
@@ -107,7 +107,17 @@ impl Load<'_> {
 
         let candidates = client.call("list_databases", &[]).await?;
         let candidates = Vec::from_iter(candidates.lines());
-        let missing = client.differences(&self.dump, question, &candidates).await?;
+        let mut found_in = Vec::new();
+        let missing = client.differences(&self.dump, question, &candidates, &mut found_in).await?;
+        // The command may have named another database than the one that the application uses.
+        for candidate in found_in.iter().filter(|_| question == Question::CountRows) {
+            let name = client.call("name_database", &[candidate]).await?;
+            self.warnings.push(format!(
+                "the dump names no database, and its tables are now in {}; check that the \
+                 application uses that one",
+                bare(name.trim_end())
+            ));
+        }
         if rights == Rights::Limited
             && let Some(first) = missing.first()
         {

@@ -188,7 +188,9 @@ impl Load<'_> {
             self.missing.push(format!("the rest of the dump (its client {exit})"));
         }
         self.missing.extend(errors);
-        self.missing.extend(client.differences(&self.dump, Question::CountRows, &[]).await?);
+        self.missing.extend(
+            client.differences(&self.dump, Question::CountRows, &[], &mut Vec::new()).await?,
+        );
         self.missing.extend(client.end_load(&self.dump).await?);
 
         // These changes come last, because they can end the rights of the client.
@@ -327,7 +329,9 @@ impl Load<'_> {
             client.until_server_answers().await?;
             // A database whose files are not in the covered volume starts empty.
             let lost = match self.database {
-                Some(_) => client.differences(&self.dump, Question::Exists, &[]).await?,
+                Some(_) => {
+                    client.differences(&self.dump, Question::Exists, &[], &mut Vec::new()).await?
+                }
                 None => self.differences_if_readable(&client, Question::Exists).await?,
             };
             if self.missing.is_empty() {

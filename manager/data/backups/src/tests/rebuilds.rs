@@ -144,7 +144,7 @@ async fn a_restore_has_a_doubt_if_a_newer_backup_is_gone() {
 async fn a_backup_on_a_removed_node_fails_at_once_and_names_the_restore() {
     let swarm = Swarm::with_backup().await;
     let id = "node1".parse().unwrap();
-    swarm.store.update(|tx| tx.delete::<skep_proto::swarmkit::Node>(&id)).await.unwrap();
+    swarm.store.update(|tx| tx.remove::<skep_proto::swarmkit::Node>(&id)).await.unwrap();
     let run = swarm.finish(Kind::Volumes).await;
     assert!(run.ended_at - run.started_at < 5, "{run:?}");
     assert_failed(run, "skep volume restore --all");

@@ -84,6 +84,9 @@ impl OldMachines {
                 "This swarm has no repository; see docs/guides/volumes.md."
             };
             lines.push(format!("Tasks with pinned volumes wait for their data. {how}"));
+        } else if self.has_repository {
+            // The repository may have host paths, or volumes that are newer than the state.
+            lines.push("When all machines have joined, run 'skep volume restore --all'.".into());
         }
         lines.push("Then run 'skep service rebalance' and 'skep doctor'.".to_owned());
         Ok(lines)

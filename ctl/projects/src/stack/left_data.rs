@@ -65,7 +65,7 @@ fn sentences(stack: &str, services: &[Service], listed: &[LocalVolume]) -> Vec<S
 
     if !named.is_empty() && services.iter().any(|service| labels::has(service, labels::COMPOSE)) {
         sentences.push(format!(
-            "the volumes keep their data; 'skep down -p {stack} --volumes' deletes them"
+            "the volumes keep their data; 'skep down -p {stack} --volumes' deletes the project's own"
         ));
     } else if !named.is_empty() {
         sentences.push(format!(

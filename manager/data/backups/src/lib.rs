@@ -45,6 +45,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod unclaimed;
+mod upload;
 mod worker;
 mod worker_repositories;
 mod writers;

@@ -67,7 +67,7 @@ impl Checker<'_> {
     /// Checks that the stack may use the volume and network names in the request. The response
     /// reveals who uses these names on the nodes.
     pub(crate) fn obstacles(&self, request: &ListStackObstaclesRequest) -> Result<(), Refusal> {
-        for name in &request.volume_names {
+        for name in request.volume_names.iter().chain(&request.saved_external_names) {
             self.named(Kind::Volume, name, self.volume(name))?;
         }
         let mut networks = request.network_names.iter();
@@ -159,6 +159,15 @@ mod tests {
                 stack: "shop".into(),
                 volume_names,
                 network_names,
+                ..Default::default()
+            };
+            assert_eq!(request.check(&scope).is_ok(), is_allowed, "{request:?}");
+        }
+
+        for (external, is_allowed) in [("media", true), ("blog_data", false)] {
+            let request = ListStackObstaclesRequest {
+                stack: "shop".into(),
+                saved_external_names: vec![external.into()],
                 ..Default::default()
             };
             assert_eq!(request.check(&scope).is_ok(), is_allowed, "{request:?}");

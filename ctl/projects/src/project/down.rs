@@ -172,8 +172,7 @@ impl Down {
 }
 
 /// Returns the volumes that the Compose files declare as external, if there are files. These may
-/// be newer than the last deployment. A project that is named with `-p` needs no readable files, as
-/// with Compose.
+/// be newer than the last deployment.
 fn external_in_files(
     mut search: Search,
     stack: &str,
@@ -181,23 +180,15 @@ fn external_in_files(
 ) -> Result<Vec<String>, Failure> {
     search.source.stored = stored_project.variables();
     use_options_of_adoption(&mut search, stored_project);
-    let is_named = search.name.replace(stack.to_owned()).is_some();
+    search.name = Some(stack.to_owned());
     if find_files(&search).is_err() {
         return Ok(Vec::new());
     }
-    match load_project(&search).and_then(|project| project.external_volumes()) {
-        Ok(names) => Ok(names),
-        Err(error) if is_named => {
-            let text = format!(
-                "the Compose files cannot be read, so the last deployment decides which volumes are external: {error}"
-            );
-            eprintln!("Warning: {}", one_line(&text));
-            Ok(Vec::new())
-        }
-        Err(error) => Err(Failure::Invalid(one_line(&format!(
-            "cannot tell which volumes are external: {error}; correct that, as for 'skep up'"
-        )))),
-    }
+    load_project(&search).and_then(|project| project.external_volumes()).map_err(|error| {
+        Failure::Invalid(one_line(&format!(
+            "cannot tell which volumes are external: {error}; correct that, as for 'skep up', or go by the last deployment: 'cd / && skep down --volumes -p {stack}'"
+        )))
+    })
 }
 
 /// A plain `docker compose up` would run on the data from before the first `skep up`.

@@ -97,12 +97,14 @@ async fn down_removes_only_the_volumes_that_are_still_the_projects() {
 
     machine.sh("echo 'volumes: {edited: {external: maybe}}' > shop/compose.yaml");
     machine.refuses("cd shop && skep down -v", 1, "cannot tell which volumes are external");
+    let by_last_deployment = "cd / && skep down --volumes -p shop";
+    machine.refuses("cd shop && skep down -v -p shop", 1, by_last_deployment);
     write(&[("own", false), ("deployed", true), ("edited", true)]);
     let said = machine.sh("cd shop && skep down -v");
     assert!(said.contains("volume shop_dropped stays"), "{said}");
     assert_eq!(left(), "shop_deployed shop_dropped shop_edited");
 
     // Without the files, the last deployment decides.
-    machine.sh("skep down -v -p shop && skep volume prune --yes --stack shop");
+    machine.sh(&format!("{by_last_deployment} && skep volume prune --yes --stack shop"));
     assert_eq!(left(), "shop_deployed");
 }

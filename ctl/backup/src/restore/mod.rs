@@ -148,9 +148,11 @@ impl Restore {
         let node_id = reply.map_err(Failure::call("restore the swarm"))?.into_inner().node_id;
         session.output.line(format!("Restored {}.", summary(&facts)))?;
         warn_about_users(&session.connection).await;
-        if let Some(Ok(data)) = &data
-            && let Some(warning) = rehearsal::unclaimed_warning(data)
-        {
+        let warning = data.and_then(|data| match data {
+            Ok(data) => rehearsal::unclaimed_warning(&data),
+            Err(error) => Some(error.to_string()),
+        });
+        if let Some(warning) = warning {
             warn(&warning);
         }
         let removed = match &mut old_machines {

@@ -228,3 +228,26 @@ async fn only_a_deployer_reads_an_error_and_only_if_it_is_marked_for_that() {
         assert_eq!(is_shown, role == Role::Deployer && is_marked, "{role}, {is_marked}");
     }
 }
+
+#[tokio::test]
+async fn a_viewer_learns_that_a_run_has_left_data_out_but_not_why() {
+    let (view, cause) = (swarm().await, "cannot reach s3:example.org");
+    let volume = |name: &str| RunVolume { name: name.into(), slot: 1, backup: None };
+    let run = BackupRun {
+        kind: Kind::Volumes.into(),
+        phase: Phase::Done.into(),
+        service_name: "shop_db".into(),
+        volumes: vec![volume("shop_data")],
+        left_out: vec![volume("shop_logs"), volume("bank_data")],
+        left_out_errors: [("shop_logs".into(), cause.into())].into(),
+        killed_service_names: vec!["shop_db".into(), "bank_db".into()],
+        message: cause.into(),
+        ..Default::default()
+    };
+    let mut runs = BackupRuns { runs: vec![run], ..Default::default() };
+    runs.filter(&Scope { tables: &view, principal: &user(Role::Viewer, "shop") }).unwrap();
+
+    let shown = format!("{runs:?}");
+    assert!(shown.contains("has left out other data") && shown.contains("shop_logs"), "{shown}");
+    assert!(!shown.contains("example.org") && !shown.contains("bank"), "{shown}");
+}

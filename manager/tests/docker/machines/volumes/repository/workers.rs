@@ -114,6 +114,14 @@ async fn on_an_append_only_server_each_worker_opens_only_its_data_and_one_machin
     new.start_skepd(&[]);
     let rebuild = format!("--repository {url} --password-file password");
     assert!(new.sh(&format!("skep backup restore --rehearse {rebuild}")).contains("cache_data"));
+
+    // Without the second worker's folder, only the first one's older backup of `wiki` is left.
+    let folder = format!("storage/me/swarm-worker-{worker}");
+    new.sh(&format!("mv {folder} away"));
+    let rehearsal = new.sh(&format!("! skep backup restore --rehearse {rebuild}"));
+    assert!(rehearsal.contains("a newer one is gone"), "{rehearsal}");
+    new.sh(&format!("mv away {folder}"));
+
     new.sh(&format!(
         "skep backup restore --new-machines --advertise-addr {} {rebuild}",
         new.host().addr()

@@ -21,6 +21,7 @@ pub mod local_engine;
 mod local_ports;
 mod machine;
 mod net_namespace;
+mod nftables;
 mod overlays;
 mod pace;
 mod plugins;

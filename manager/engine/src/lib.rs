@@ -7,6 +7,7 @@
 //! one address. `stops` gives a container its signal once, `strays` finds the containers of tasks
 //! that should not run, and `foreign_writers` those that write to a task's data. `machine` reboots,
 //! and stops tasks before a shutdown. `pace` slows all polling down while nothing happens.
+//! `encryption` keeps encrypted networks from sending in clear after a reload of the firewall.
 //! `attached` starts the plain containers that have waited for the swarm.
 
 #![forbid(unsafe_code)]
@@ -14,6 +15,7 @@
 mod attached;
 mod containers;
 mod disks;
+mod encryption;
 mod foreign_writers;
 mod holders;
 mod images;

@@ -77,7 +77,15 @@ pub async fn events(
     engine: &Engine,
     actions: &[&str],
 ) -> anyhow::Result<impl Stream<Item = ()> + use<>> {
-    let filters = serde_json::json!({ "event": actions }).to_string();
+    filtered_events(engine, &serde_json::json!({ "event": actions })).await
+}
+
+/// Yields when the engine has had events that pass these filters, and ends with the connection.
+pub async fn filtered_events(
+    engine: &Engine,
+    filters: &serde_json::Value,
+) -> anyhow::Result<impl Stream<Item = ()> + use<>> {
+    let filters = filters.to_string();
     let path = format!("/events?filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC));
     let response = engine.pass(get(&path)).await?;
     anyhow::ensure!(response.status().is_success(), "status {}", response.status());

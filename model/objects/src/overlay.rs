@@ -2,21 +2,31 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr},
 };
 
 use skep_proto::swarmkit::{Network, NetworkAttachment, Node, Task};
 use skep_store::Tables;
 
-use crate::{containers::is_running, network::is_ingress, node::has_no_engine, task::is_wanted};
+use crate::{
+    containers::is_running,
+    network::is_ingress,
+    node::{engine_version, has_no_engine},
+    task::is_wanted,
+};
 
 /// Driver option with the MTU of the path between the machines. Engines subtract their headers.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 /// Driver option that turns IPsec on, whatever its value.
-pub(crate) const ENCRYPTED_OPTION: &str = "encrypted";
-const DEFAULT_MTU: u32 = 1500;
+pub const ENCRYPTED_OPTION: &str = "encrypted";
+/// The MTU that engines assume without that option.
+pub const DEFAULT_MTU: u32 = 1500;
 const VXLAN_HEADER_BYTES: u32 = 50;
 const IPSEC_HEADER_BYTES: u32 = 26;
+/// The bytes by which the header of IPv6 is longer than that of IPv4.
+const IPV6_EXTRA_BYTES: u32 = 20;
+/// The first engine that subtracts those bytes between IPv6 addresses.
+const IPV6_AWARE_ENGINE: (u32, u32) = (29, 10);
 
 /// An overlay network with its members.
 pub struct Overlay<'t> {
@@ -85,9 +95,13 @@ impl<'t> Overlay<'t> {
         set.filter(|mtu| *mtu > 0).unwrap_or(DEFAULT_MTU)
     }
 
-    /// Returns the bytes that engines subtract from the MTU for their VXLAN and IPsec headers.
+    /// Returns the bytes that engines subtract from the MTU for their VXLAN and IPsec headers. If
+    /// the members differ, it is the most: an engine also accepts no larger packets than it sends.
     pub fn header_bytes(&self) -> u32 {
-        VXLAN_HEADER_BYTES + if self.is_encrypted() { IPSEC_HEADER_BYTES } else { 0 }
+        let has_ipv6 = self.members.iter().any(|member| subtracts_ipv6_header(member.node));
+        VXLAN_HEADER_BYTES
+            + if has_ipv6 { IPV6_EXTRA_BYTES } else { 0 }
+            + if self.is_encrypted() { IPSEC_HEADER_BYTES } else { 0 }
     }
 
     /// Returns the MTU inside the network's containers. IPsec pads packets to a multiple of four.
@@ -119,6 +133,12 @@ impl<'t> Overlay<'t> {
 
 fn network_id(attachment: &NetworkAttachment) -> &str {
     attachment.network.as_ref().map_or("", |network| network.id.as_str())
+}
+
+fn subtracts_ipv6_header(node: &Node) -> bool {
+    let address = node.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
+    address.is_some_and(|address| address.to_canonical().is_ipv6())
+        && engine_version(node).is_some_and(|version| version >= IPV6_AWARE_ENGINE)
 }
 
 fn is_ready_engine(node: &Node) -> bool {

@@ -1625,6 +1625,19 @@ pub struct ProxyCommand {
     /// The port of the machine that leads to checked_port. 0 if the swarm has chosen it.
     #[prost(uint32, tag = "9")]
     pub checked_published_port: u32,
+    /// The networks that were created after a proxy's start. The node connects the proxy to them.
+    #[prost(message, repeated, tag = "10")]
+    pub late_networks: ::prost::alloc::vec::Vec<LateNetwork>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LateNetwork {
+    #[prost(string, tag = "1")]
+    pub container_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub network_id: ::prost::alloc::string::String,
+    /// The proxy's IPv4 address there.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SiteChecks {
@@ -2179,7 +2192,8 @@ pub struct OverlayFailure {
     pub node_id: ::prost::alloc::string::String,
     #[prost(enumeration = "overlay_failure::Kind", tag = "3")]
     pub kind: i32,
-    /// The largest IP packet that passes, if only large ones fail.
+    /// The largest IP packet that passes, if only large ones fail. If the engine subtracts more from the network's MTU than
+    /// the plan assumes, the difference is added.
     #[prost(uint32, tag = "4")]
     pub packet_bytes_max: u32,
 }
@@ -2235,7 +2249,7 @@ pub mod overlay_failure {
         }
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PairRequest {
     /// Empty if the caller has no engine. That ends its pair, unless the engine's node is ready.
     #[prost(string, tag = "1")]
@@ -2261,6 +2275,34 @@ pub struct PairRequest {
     /// The folder in which the engine finds the holder's program. Empty if there is none.
     #[prost(string, tag = "8")]
     pub holder_folder: ::prost::alloc::string::String,
+    /// Its node_id is ignored. Not set if the caller cannot read the routes of the engine's machine.
+    #[prost(message, optional, tag = "9")]
+    pub routes: ::core::option::Option<MachineRoutes>,
+}
+/// Stored: the networks that a machine reaches without its default route.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineRoutes {
+    /// Of the engine.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<machine_routes::Route>,
+    /// The largest MTU option that an overlay network can have there. 0 if it is not known.
+    #[prost(uint32, tag = "3")]
+    pub mtu: u32,
+}
+/// Nested message and enum types in `MachineRoutes`.
+pub mod machine_routes {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Route {
+        /// In CIDR form. The machine's own addresses and its gateways have the longest prefix.
+        #[prost(string, tag = "1")]
+        pub subnet: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub interface: ::prost::alloc::string::String,
+        #[prost(bool, tag = "3")]
+        pub is_bridge_of_engine: bool,
+    }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PairResponse {}
@@ -2484,6 +2526,9 @@ pub mod project_record {
             ::prost::alloc::string::String,
             adoption::Containers,
         >,
+        /// The subnets that the bridges had. Programs of 0.8 drop this field.
+        #[prost(message, repeated, tag = "5")]
+        pub subnets: ::prost::alloc::vec::Vec<adoption::Subnet>,
     }
     /// Nested message and enum types in `Adoption`.
     pub mod adoption {
@@ -2491,6 +2536,18 @@ pub mod project_record {
         pub struct Containers {
             #[prost(string, repeated, tag = "1")]
             pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        }
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Subnet {
+            /// The name of the network.
+            #[prost(string, tag = "1")]
+            pub network: ::prost::alloc::string::String,
+            #[prost(string, tag = "2")]
+            pub subnet: ::prost::alloc::string::String,
+            #[prost(string, tag = "3")]
+            pub gateway: ::prost::alloc::string::String,
+            #[prost(string, tag = "4")]
+            pub range: ::prost::alloc::string::String,
         }
     }
 }
@@ -5086,6 +5143,9 @@ pub struct NodeReport {
     pub running_tasks: ::core::option::Option<RunningTasks>,
     #[prost(message, repeated, tag = "48")]
     pub foreign_writers: ::prost::alloc::vec::Vec<ForeignWriter>,
+    /// Why a reload of the machine's firewall would end the encryption of its networks.
+    #[prost(string, tag = "60")]
+    pub encryption_problem: ::prost::alloc::string::String,
 }
 /// The tasks that have a running or paused container, whatever their state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -86,6 +86,9 @@ async fn follow(
                 let (machine, strays, proxy) = (machine.clone(), strays.clone(), proxy.clone());
                 serve(node, config, daemon.config(), machine, strays, proxy, pace.clone()).boxed()
             }
+            State::Inactive { .. } => {
+                local_ports::close_all(&daemon.config().state_dir).then(|()| pending()).boxed()
+            }
             _ => pending().boxed(),
         };
         tokio::select! {
@@ -119,6 +122,7 @@ fn serve(
     let lost_address = report_lost_address(daemon.address.watch(), report.clone());
     let (plan, plans) = watch::channel(OverlayPlan::default());
     let probes = overlays::run(engine.clone(), plans, report.clone());
+    let encryption = crate::encryption::run(engine.clone(), Arc::downgrade(node), report.clone());
     let (ports, wanted_ports) = watch::channel(LocalPorts::default());
     let forwarding =
         local_ports::run(engine.clone(), state_dir.to_owned(), wanted_ports, report.clone());
@@ -180,6 +184,7 @@ fn serve(
             links,
             lost_address,
             probes,
+            encryption,
             forwarding,
             site_checks,
             published_ports::run(report.clone()),

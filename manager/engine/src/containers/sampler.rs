@@ -96,6 +96,7 @@ pub async fn run(
                 site_failures: std::mem::take(&mut old.site_failures),
                 answering_sites: old.answering_sites.take(),
                 proxy_shared_address: old.proxy_shared_address.take(),
+                encryption_problem: std::mem::take(&mut old.encryption_problem),
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
                 local_ports: old.local_ports.take(),

@@ -12,12 +12,13 @@ use std::{
 
 use rustix::{
     io::Errno,
-    net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover},
+    net::sockopt::{Ipv4PathMtuDiscovery, ip_mtu, set_ip_mtu_discover},
 };
 use skep_objects::node::GOSSIP_PORT;
 
 /// The engine has this port on its machine, so no service publishes it and no task gets a probe.
 const CLOSED_PORT: u16 = GOSSIP_PORT;
+const ALL_HOSTS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 1);
 /// The headers of IPv4 and UDP.
 const HEADER_BYTES: u32 = 28;
 /// The size of a packet that fits through every path.
@@ -47,8 +48,31 @@ pub enum Reach {
 
 /// Probes from an address of this thread's network namespace. Blocks: for one round trip if all is
 /// well, and for about 20 s at most otherwise.
-pub fn measure(from: Ipv4Addr, to: Ipv4Addr, packet_bytes: u32) -> io::Result<Reach> {
-    search(packet_bytes.clamp(SMALL_BYTES, PACKET_BYTES_MAX), |bytes| send(from, to, bytes))
+pub fn measure(from: Ipv4Addr, to: Ipv4Addr, planned_bytes: u32) -> io::Result<Reach> {
+    search_within(interface_mtu(from)?, planned_bytes, |bytes| send(from, to, bytes))
+}
+
+/// Returns the MTU of the interface with this address. Nothing is sent.
+fn interface_mtu(address: Ipv4Addr) -> io::Result<u32> {
+    let socket = UdpSocket::bind((address, 0))?;
+    // The route to a multicast group takes that interface, and has learned no smaller MTU.
+    socket.connect((ALL_HOSTS, CLOSED_PORT))?;
+    Ok(ip_mtu(&socket)?)
+}
+
+/// Sends no packet that is larger than the interface takes. The engine may have subtracted more
+/// from the network's MTU than the leader assumes, so the result includes that difference.
+fn search_within(
+    interface_mtu: u32,
+    planned_bytes: u32,
+    send: impl FnMut(u32) -> io::Result<Reply>,
+) -> io::Result<Reach> {
+    let mut reach =
+        search(planned_bytes.min(interface_mtu).clamp(SMALL_BYTES, PACKET_BYTES_MAX), send)?;
+    if let Reach::UpTo { packet_bytes, .. } = &mut reach {
+        *packet_bytes += planned_bytes.saturating_sub(interface_mtu);
+    }
+    Ok(reach)
 }
 
 fn search(full: u32, mut send: impl FnMut(u32) -> io::Result<Reply>) -> io::Result<Reach> {
@@ -114,6 +138,17 @@ mod tests {
         for packet_bytes in SMALL_BYTES..1450 {
             assert_eq!(reach(packet_bytes), Reach::UpTo { packet_bytes, full_size: Reply::Lost });
         }
+    }
+
+    #[test]
+    fn an_interface_below_the_plan_is_no_small_mtu_of_the_path() {
+        let reach = |limit: u32| search_within(1430, 1450, |bytes| arrives_if(bytes <= limit));
+        assert_eq!(reach(1430).unwrap(), Reach::All);
+        // The leader adds its 50 bytes, and advises the MTU of this path, which is 1400.
+        assert_eq!(
+            reach(1330).unwrap(),
+            Reach::UpTo { packet_bytes: 1350, full_size: Reply::Lost }
+        );
     }
 
     #[test]

@@ -56,6 +56,7 @@ mod services;
 mod site_health;
 mod sites;
 mod socket_mounts;
+mod subnets;
 mod task_names;
 mod verdicts;
 mod volumes;
@@ -133,9 +134,11 @@ const CHECKS: &[Check] = &[
     pairs::mixed_managers,
     engine_versions::known_faults,
     overlays::overlays,
+    overlays::encryption,
     ipvs::missing,
     encryption::plain_traffic,
     networks::addresses,
+    subnets::overlaps,
     name_conflicts::name_conflicts,
     task_names::unnamed_tasks,
     services::replicas,

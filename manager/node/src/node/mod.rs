@@ -130,6 +130,12 @@ impl Node {
         self.agent.borrow().session_id.is_some()
     }
 
+    /// Returns the swarm's UDP port for overlay traffic, or `None` before the first session.
+    pub fn data_path_port(&self) -> Option<u32> {
+        let port = self.agent.borrow().node.as_ref()?.vxlanudp_port;
+        Some(if port == 0 { skep_objects::cluster::DEFAULT_DATA_PATH_PORT } else { port })
+    }
+
     /// Returns the node ID, the role and the cluster ID from the node's certificate.
     pub fn identity(&self) -> Identity {
         self.security.identity()

@@ -118,7 +118,8 @@ impl Reports {
         }
         let obstacles = report.port_obstacle.iter_mut();
         let names = obstacles.flat_map(|found| [&mut found.sysctl, &mut found.sysctl_file]);
-        for text in names.chain([&mut report.silent_proxy_address]) {
+        for text in names.chain([&mut report.silent_proxy_address, &mut report.encryption_problem])
+        {
             *text = text.chars().take(TEXT_CHARS_MAX).collect();
         }
         if let Some(overlays) = &mut report.overlays {

@@ -3,6 +3,9 @@
 
 use std::fs;
 
+use skep_objects::network::VXLAN_IDS_OPTION;
+use skep_testkit::requirements::{missing_programs, skipped};
+
 use super::machine::{IMAGE, Machine};
 
 const UP: &str = "skep up --quiet --pull never -p shop";
@@ -97,4 +100,74 @@ async fn plain_traffic_is_a_problem_unless_the_swarm_has_opted_out() {
 
     manager.sh("skep swarm update --encrypt-networks");
     manager.sh_until("skep doctor | tr -s ' \\n' ' '", "are not encrypted: back, ingress");
+}
+
+const ENGINE: &str = "docker --host unix:///var/run/docker.sock";
+/// Counts the pings of 1,000 bytes that arrive in clear, before any filter.
+const COUNT_CLEAR: &str =
+    "iptables -t raw -I PREROUTING -p udp --dport 4790 -m length --length 1078";
+const ENGINE_RULES: &str = "iptables-save | grep -e --bytecode -e --u32 | sort";
+
+/// Without ESP in the kernel, nothing passes while a network is protected.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_packet_leaves_in_clear_when_a_firewall_deletes_the_engines_rules() {
+    if skipped(missing_programs("encrypted networks", &["nft"])) {
+        return;
+    }
+    let Some(machines) = Machine::start(2).await else { return };
+    let [manager, worker] = &machines[..] else { unreachable!() };
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    manager.sh("skep swarm init --data-path-port 4790");
+    worker.join(manager, "worker");
+    // Both networks have the same VXLAN ID. Returns the line that pings the worker's task.
+    let deploy = |name: &str, options: &str| {
+        manager.sh_until(
+            &format!(
+                "skep network create {options} --opt {VXLAN_IDS_OPTION}=5000 {name} && echo made"
+            ),
+            "made",
+        );
+        manager.sh(&format!(
+            "skep service create --quiet --no-resolve-image --stop-signal KILL --name {name} \
+             --mode global --network {name} --endpoint-mode dnsrr {IMAGE} sleep 9999"
+        ));
+        let task = format!("$({ENGINE} ps --quiet --filter name={name})");
+        let format = format!("{{{{.NetworkSettings.Networks.{name}.IPAddress}}}}");
+        let address = worker.sh(&format!("{ENGINE} inspect --format '{format}' {task}"));
+        format!("{ENGINE} exec {task} ping -c 20 -i .1 -W 1 -s 1000 {address}")
+    };
+    let clear_packets =
+        || worker.sh("iptables -t raw -nvxL PREROUTING | awk '/4790/ { print $1 }'");
+    worker.sh(COUNT_CLEAR);
+    let ping = deploy("safe", "--opt encrypted");
+    manager.sh_until("nft list table inet skep-encryption-owned", "drop");
+    manager.sh(&format!("{ping}; true"));
+    let rules = manager.sh(ENGINE_RULES);
+    assert_eq!(rules.lines().count(), 2, "{rules}");
+
+    let reload = "iptables -t mangle -F OUTPUT; iptables -F INPUT";
+    for flush in [reload, "nft flush ruleset"] {
+        manager.sh(&format!("({ping}) & {flush}; wait"));
+        manager.sh_until(ENGINE_RULES, &rules);
+        assert_eq!((clear_packets(), manager.sh(ENGINE_RULES)), ("0".to_owned(), rules.clone()));
+    }
+
+    manager.kill_skepd();
+    manager.sh(&format!("iptables-save > saved; {reload}; {ping}; iptables-restore < saved"));
+    assert_eq!(clear_packets(), "0");
+    manager.start_skepd(&[]);
+
+    // A marked packet that IPsec would not transform is dropped.
+    manager.sh_until("nft list table inet skep-encryption-owned", "drop");
+    manager.sh(&format!("ip xfrm policy flush && ({ping}; true)"));
+    assert_eq!(clear_packets(), "0");
+
+    manager.sh_until("skep service rm safe", "safe");
+    manager.sh_until("skep network rm safe && echo removed", "removed");
+    for machine in &machines {
+        let left = format!("({ENGINE_RULES}; nft list tables | grep skep-encryption) | wc -l");
+        machine.sh_until(&format!("echo left=$({left})"), "left=0");
+    }
+    manager.sh_until(&format!("{} && echo passes", deploy("plain", "")), "passes");
+    assert_ne!(clear_packets(), "0");
 }

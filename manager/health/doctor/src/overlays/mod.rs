@@ -1,5 +1,6 @@
 //! Findings based on the probes that nodes send through overlay networks.
 
+mod encryption;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -21,6 +22,7 @@ use skep_proto::{
     swarmkit::Node,
 };
 
+pub use self::encryption::encryption;
 use super::{Facts, objects};
 
 /// A failed probe between two nodes that still are members of the network.

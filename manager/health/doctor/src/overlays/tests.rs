@@ -133,3 +133,40 @@ async fn an_unused_ingress_network_warns_until_another_network_has_the_option() 
     assert_eq!(brief(found(&networks[..1], &probes).await), ["overlay-mtu Warning"]);
     assert!(found(&networks, &probes).await.is_empty());
 }
+
+#[tokio::test]
+async fn only_a_shared_encrypted_network_needs_protection() {
+    for (names, options, expected) in [
+        (&["a", "b"][..], &[("encrypted", "")][..], &["overlay-encryption Problem: id-a"][..]),
+        (&["a", "b"], &[], &[]),
+        (&["a"], &[("encrypted", "")], &[]),
+    ] {
+        let nodes = names.iter().map(|name| in_state(name, State::Ready)).collect();
+        let (view, reports) = (swarm(nodes, &[network("back", options)]).await, Reports::default());
+        let encryption_problem = "nft is not installed".to_owned();
+        reports.put(id("a").into(), NodeReport { encryption_problem, ..Default::default() });
+        let samples = reports.samples();
+
+        let facts = Facts { tables: Some(&view), samples: Some(&samples), ..facts(&[]) };
+
+        assert_eq!(with_objects(encryption(&facts)), expected);
+    }
+}
+
+#[tokio::test]
+async fn newer_engines_subtract_more_between_ipv6_addresses() {
+    for (address, version, expected) in [
+        ("2001:db8::1", "29.10.0", 1430),
+        ("2001:db8::1", "29.9.1", 1450),
+        ("192.0.2.1", "29.10.0", 1450),
+    ] {
+        let mut node = in_state("a", State::Ready);
+        node.status.as_mut().unwrap().addr = address.into();
+        let engine = node.description.as_mut().unwrap().engine.get_or_insert_default();
+        engine.engine_version = version.into();
+
+        let view = swarm(vec![node], &[network("back", &[])]).await;
+
+        assert_eq!(overlay::all(&view)[0].packet_bytes(), expected, "{address} {version}");
+    }
+}

@@ -1,0 +1,64 @@
+//! The encrypted networks that the local engine has set up.
+
+use std::{collections::BTreeSet, pin::pin, time::Duration};
+
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+use skep_engine_api::server::engine::{Engine, get};
+use skep_objects::{network::VXLAN_IDS_OPTION, overlay::ENCRYPTED_OPTION};
+use tokio::{sync::Notify, time::sleep};
+
+use crate::{local_engine::unit, pace::filtered_events};
+
+/// An engine that has just started takes longer than this to run its first task.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+
+/// Notifies whenever the engine's networks may have changed. The engine announces a network before
+/// it creates the first container there. Never returns; safe to drop.
+pub async fn follow(engine: &Engine, changed: &Notify) {
+    let filters = json!({ "type": ["network"], "event": ["create", "destroy"] });
+    loop {
+        if !unit::is_stopped(engine.socket()).await
+            && let Ok(events) = filtered_events(engine, &filters).await
+        {
+            changed.notify_one();
+            let mut events = pin!(events);
+            while events.next().await.is_some() {
+                changed.notify_one();
+            }
+        }
+        sleep(RECONNECT_DELAY).await;
+    }
+}
+
+/// Returns the VXLAN IDs of the encrypted networks, or `None` if the engine does not answer.
+pub async fn encrypted_ids(engine: &Engine) -> Option<BTreeSet<u32>> {
+    if unit::is_stopped(engine.socket()).await {
+        return None;
+    }
+    Some(ids_in(engine.ask(get("/networks")).await.ok()?.as_array()?))
+}
+
+fn ids_in(networks: &[Value]) -> BTreeSet<u32> {
+    let overlays = networks.iter().filter(|network| network["Driver"] == "overlay");
+    let encrypted = overlays.filter(|network| network["Options"][ENCRYPTED_OPTION].is_string());
+    let lists = encrypted.filter_map(|network| network["Options"][VXLAN_IDS_OPTION].as_str());
+    lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_subnet_of_an_encrypted_network_has_an_id() {
+        let networks = [
+            json!({ "Driver": "overlay", "Options": { VXLAN_IDS_OPTION: "4096" } }),
+            json!({ "Driver": "overlay", "Options": { VXLAN_IDS_OPTION: "4097,4098", "encrypted": "" } }),
+            json!({ "Driver": "overlay", "Options": { VXLAN_IDS_OPTION: "4099", "encrypted": "false" } }),
+            json!({ "Driver": "bridge", "Options": null }),
+        ];
+
+        assert_eq!(ids_in(&networks), [4097, 4098, 4099].into());
+    }
+}

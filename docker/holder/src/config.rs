@@ -52,13 +52,17 @@ pub fn has_health_check(container: &Value) -> bool {
     matches!(text(&container["Config"]["Healthcheck"]["Test"][0]), "CMD" | "CMD-SHELL")
 }
 
-/// Whether a task has what only a VPN needs: the device for tunnels, or the setting of `wg-quick`.
-/// The right to change the network says less, because DHCP servers have that too.
-pub fn is_of_vpn(holder: &Value, plan: &Value) -> bool {
+/// Whether a task has the device for tunnels.
+pub fn has_tun_device(holder: &Value, plan: &Value) -> bool {
     let devices = items(&plan["HostConfig"]["Devices"]).iter().map(|it| &it["PathOnHost"]);
     let mut paths = devices.chain(items(&holder["Mounts"]).iter().map(|mount| &mount["Source"]));
     paths.any(|path| path == "/dev/net/tun")
-        || holder["HostConfig"]["Sysctls"]["net.ipv4.conf.all.src_valid_mark"] == "1"
+}
+
+/// Whether a task has the setting that `wg-quick` needs. The right to change the network says less,
+/// because DHCP servers have that too.
+pub fn has_wg_quick_sysctl(holder: &Value) -> bool {
+    holder["HostConfig"]["Sysctls"]["net.ipv4.conf.all.src_valid_mark"] == "1"
 }
 
 /// Returns the labels of the task, and those of the plan. The user's other labels stay on the

@@ -1,8 +1,9 @@
-//! Keeps the traffic of guests from leaving outside their owner's tunnel.
+//! Keeps the traffic of guests from leaving outside their owner's full tunnel.
 //!
-//! While there are guests, rules in the kernel block the other way to each destination of the
-//! tunnel. So nothing has to react in time when the tunnel is gone. A VPN may need that way to
-//! connect again, so after a while the guests are stopped and the rules are removed.
+//! While there are guests, rules in the kernel block the way around a tunnel for all traffic. So
+//! nothing has to react in time when the tunnel is gone. A VPN may need that way to connect again,
+//! so after a while the guests are stopped and the rules are removed. A tunnel for only some
+//! destinations, such as the peers of a mesh, is left alone.
 
 use std::{
     collections::BTreeSet,
@@ -14,11 +15,12 @@ use std::{
 
 use crate::{
     RUN_MOUNT, SOCKET_MOUNT,
+    expectation::Expectation,
     guests::Guests,
     log,
     network::Interfaces,
     remove_orphans,
-    routes::{self, PREFIXES_MAX, Prefix},
+    routes::{self, Coverage, PREFIXES_MAX, Prefix, Tunnel},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,61 +29,55 @@ const TUNNEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an owner may be without its tunnel after that, before it counts as unhealthy.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The state of an owner's tunnel.
-#[derive(Debug, PartialEq, Eq)]
-enum Tunnel {
-    Up,
-    /// Its widest route is missing, but the guests keep running.
-    Interrupted,
-    /// Its widest route, which had a prefix of this length, has been missing for too long.
-    Lost {
-        bits: u8,
-    },
-}
-
-impl Tunnel {
-    /// Compares the tunnel's present routes with those that it has had.
-    fn of(blocked: &BTreeSet<Prefix>, present: &BTreeSet<Prefix>, since_up: Duration) -> Tunnel {
-        // Narrower routes come and go with the peers of a mesh.
-        let Some(missing) = blocked.first().filter(|widest| !present.contains(widest)) else {
-            return Tunnel::Up;
-        };
-        if since_up < TUNNEL_TIMEOUT {
-            return Tunnel::Interrupted;
-        }
-        Tunnel::Lost { bits: missing.bits }
-    }
-}
-
 /// The kill switch of one container.
 pub struct KillSwitch {
     interfaces: Interfaces,
     guests: Guests,
+    expectation: Expectation,
+    /// The most that the tunnel has carried. Guests run only while it still does.
+    guarded: Coverage,
     blocked: BTreeSet<Prefix>,
 }
 
 impl KillSwitch {
-    pub fn new(interfaces: Interfaces, guests: Guests) -> KillSwitch {
-        KillSwitch { interfaces, guests, blocked: BTreeSet::new() }
+    pub fn new(interfaces: Interfaces, guests: Guests, expectation: Expectation) -> KillSwitch {
+        let (guarded, blocked) = (Coverage::None, BTreeSet::new());
+        KillSwitch { interfaces, guests, expectation, guarded, blocked }
     }
 
-    /// Blocks the way around the present routes, and follows their changes on another thread. If it
-    /// `expects_tunnel`, no guest starts before that. Calls `on_loss` if a tunnel does not return.
-    pub fn start(mut self, expects_tunnel: bool, on_loss: impl Fn() + Send + 'static) {
-        let must_wait = match self.block_routes() {
-            Ok(present) => expects_tunnel && present.is_empty(),
+    /// Blocks the way around a full tunnel, and follows the routes on another thread. No guest
+    /// starts while such a tunnel is expected. Calls `on_loss` if a tunnel does not return.
+    pub fn start(mut self, on_loss: impl Fn() + Send + 'static) {
+        let must_wait = match self.must_wait(Duration::ZERO) {
+            Ok(must_wait) => must_wait,
             Err(error) => return self.give_up(&error, &on_loss),
         };
         if must_wait {
-            log("the guests wait for a tunnel; if this service has none, give it a health check");
+            log("the guests wait for a tunnel for all traffic; a health check replaces this wait");
             self.guests.dismiss();
         }
         thread::spawn(move || {
-            let waited = if must_wait { self.resume_with_tunnel(u8::MAX, &|| {}) } else { Ok(()) };
+            let waited = if must_wait { self.wait_for_first_tunnel() } else { Ok(()) };
             if let Err(error) = waited.and_then(|()| self.follow(&on_loss)) {
                 self.give_up(&error, &on_loss);
             }
         });
+    }
+
+    fn must_wait(&mut self, waited: Duration) -> io::Result<bool> {
+        let tunnel = self.guard()?;
+        Ok(self.guarded == Coverage::None && self.expectation.must_wait(tunnel.is_up, waited))
+    }
+
+    fn wait_for_first_tunnel(&mut self) -> io::Result<()> {
+        let started = Instant::now();
+        while self.must_wait(started.elapsed())? {
+            thread::sleep(POLL_INTERVAL);
+        }
+        if self.guarded == Coverage::None {
+            log("there is no tunnel for all traffic, so the guests start without one");
+        }
+        self.resume()
     }
 
     /// No guest runs without the rules. The next task of the owner tries again.
@@ -95,14 +91,12 @@ impl KillSwitch {
         let mut seen_at = Instant::now();
         loop {
             thread::sleep(POLL_INTERVAL);
-            let present = self.block_routes()?;
-            match Tunnel::of(&self.blocked, &present, seen_at.elapsed()) {
-                Tunnel::Up => {}
-                Tunnel::Interrupted => continue,
-                Tunnel::Lost { bits } => {
-                    self.let_reconnect()?;
-                    self.resume_with_tunnel(bits, on_loss)?;
+            if self.guard()?.coverage < self.guarded {
+                if seen_at.elapsed() < TUNNEL_TIMEOUT {
+                    continue;
                 }
+                self.let_reconnect()?;
+                self.wait_for_return(on_loss)?;
             }
             seen_at = Instant::now();
         }
@@ -113,62 +107,56 @@ impl KillSwitch {
         self.guests.dismiss();
         // The holder of a guest may have been killed.
         remove_orphans(Path::new(SOCKET_MOUNT), Path::new(RUN_MOUNT))?;
-        std::mem::take(&mut self.blocked).iter().for_each(routes::unblock);
+        self.unblock();
         Ok(())
     }
 
-    /// Admits guests again when the tunnel has a route with a prefix of at most `bits`.
-    fn resume_with_tunnel(&mut self, bits: u8, on_timeout: &dyn Fn()) -> io::Result<()> {
+    fn wait_for_return(&mut self, on_timeout: &dyn Fn()) -> io::Result<()> {
         let mut deadline = Some(Instant::now() + RECONNECT_TIMEOUT);
-        while routes::into_tunnel(&self.interfaces)?.first().is_none_or(|it| it.bits > bits) {
+        loop {
+            if Tunnel::read(&self.interfaces)?.coverage >= self.guarded {
+                // The rules must exist before the guests, also if the tunnel goes again at once.
+                if self.guard()?.coverage >= self.guarded {
+                    return self.resume();
+                }
+                self.unblock();
+            }
             if deadline.take_if(|at| Instant::now() > *at).is_some() {
                 on_timeout();
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    fn unblock(&mut self) {
+        std::mem::take(&mut self.blocked).iter().for_each(routes::unblock);
+    }
+
+    /// Admits guests again.
+    fn resume(&mut self) -> io::Result<()> {
         // A VPN adds its routes one by one.
         thread::sleep(POLL_INTERVAL);
-        self.block_routes()?;
+        self.guard()?;
         self.guests.resume();
         Ok(())
     }
 
-    /// Returns the prefixes that go into the tunnel now.
-    fn block_routes(&mut self) -> io::Result<BTreeSet<Prefix>> {
-        let present = routes::into_tunnel(&self.interfaces)?;
-        for prefix in &present {
+    /// Reads the tunnel, and blocks the way around it if it carries all traffic.
+    fn guard(&mut self) -> io::Result<Tunnel> {
+        let tunnel = Tunnel::read(&self.interfaces)?;
+        for prefix in &tunnel.prefixes {
             let is_widest = self.blocked.first().is_none_or(|widest| prefix < widest);
             if !self.blocked.contains(prefix) && (is_widest || self.blocked.len() < PREFIXES_MAX) {
                 routes::block(prefix)?;
                 self.blocked.insert(prefix.clone());
             }
         }
-        Ok(present)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn guests_stop_only_if_the_widest_route_of_the_tunnel_stays_away() {
-        let (wide, peer) = (Prefix::v4([0; 4], 1), Prefix::v4([10, 8, 0, 2], 32));
-        let blocked = BTreeSet::from([wide.clone(), peer.clone()]);
-        for (case, present, seconds, expected) in [
-            ("all routes", blocked.clone(), 60, Tunnel::Up),
-            ("a peer has left", [wide].into(), 60, Tunnel::Up),
-            ("a quick reconnect", [].into(), 1, Tunnel::Interrupted),
-            ("no routes", [].into(), 5, Tunnel::Lost { bits: 1 }),
-            ("only a peer", [peer].into(), 60, Tunnel::Lost { bits: 1 }),
-        ] {
-            let tunnel = Tunnel::of(&blocked, &present, Duration::from_secs(seconds));
-            assert_eq!(tunnel, expected, "{case}");
+        if tunnel.coverage > self.guarded {
+            self.guarded = tunnel.coverage;
+            if let Err(error) = self.expectation.record_full_tunnel() {
+                log(format_args!("cannot record the tunnel for the next task: {error}"));
+            }
         }
-    }
-
-    #[test]
-    fn the_guests_of_an_owner_that_never_had_a_tunnel_keep_running() {
-        assert_eq!(Tunnel::of(&[].into(), &[].into(), Duration::MAX), Tunnel::Up);
+        Ok(tunnel)
     }
 }

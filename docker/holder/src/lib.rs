@@ -9,10 +9,10 @@
 
 mod config;
 mod engine;
+mod expectation;
 mod folder;
 mod guests;
 mod kill_switch;
-mod netlink;
 mod network;
 mod orphans;
 mod routes;
@@ -24,7 +24,10 @@ use std::{
     io::{self, Write as _},
 };
 
+use skep_netlink as netlink;
+
 pub use self::{
+    expectation::TUNNELS,
     folder::{TASKS, check_health},
     orphans::remove_orphans,
     supervisor::hold,

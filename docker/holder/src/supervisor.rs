@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     HELD_BY_LABEL, PLAN_LABEL, RUN_MOUNT, SOCKET_MOUNT, TASK_LABEL, config,
     engine::{Engine, encoded},
+    expectation::Expectation,
     folder::Folder,
     guests::{Guests, Lease},
     items,
@@ -201,12 +202,13 @@ impl Holder {
 
     /// Begins to admit guests to the network of a container that has become healthy.
     fn admit(&self, guests: &Guests, id: &str, has_check: bool) -> io::Result<()> {
-        let switch = self.interfaces.clone().map(|it| KillSwitch::new(it, guests.clone()));
-        let expects_tunnel = !has_check && config::is_of_vpn(&self.own, &self.plan);
+        let expectation = Expectation::new(&self.own, &self.plan, id, has_check);
+        let switch =
+            self.interfaces.clone().map(|it| KillSwitch::new(it, guests.clone(), expectation));
         let report = self.reporter(id);
         guests.admit(text(&self.plan["Service"]), id, move || {
             if let Some(switch) = switch {
-                switch.start(expects_tunnel, move || report(Change::TunnelLost));
+                switch.start(move || report(Change::TunnelLost));
             }
         })
     }

@@ -1,15 +1,23 @@
-//! Gives the engine the holder's program.
+//! Gives the engine the holder's program, and keeps the holders' records through a reboot.
 
 use std::{
     fs, io,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use skep_host::replace_file;
+use skep_holder::TUNNELS;
+use skep_host::{replace_file, spawn_blocking};
 use skep_objects::holder::FILES;
+use tracing::debug;
+
+use crate::pace::Pace;
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/skep-holder"));
+/// The intervals between copies of the records, while containers change and otherwise.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Writes the program and a link to the engine's socket into the state folder, unless they are
 /// current, and returns their folder. They stay, so tasks also start while the daemon is down. A
@@ -29,6 +37,34 @@ pub fn install(state_dir: &Path, socket: &Path) -> io::Result<PathBuf> {
         Err(_) => {}
     }
     symlink(socket, link).map(|()| folder)
+}
+
+/// Holders record in `/run` which services have had a full tunnel. Copies those records to the
+/// state folder, and back after a reboot. Never returns; safe to drop.
+pub async fn keep_tunnel_records(state_dir: &Path, pace: &Pace) {
+    loop {
+        let saved = state_dir.join("holder/tunnels");
+        let copy = move || copy_records(&Path::new("/run").join(TUNNELS), &saved);
+        if let Ok(Err(error)) = spawn_blocking(copy).await {
+            debug!(%error, "cannot copy the records of tunnels");
+        }
+        pace.wait(ACTIVE_INTERVAL, IDLE_INTERVAL).await;
+    }
+}
+
+/// A current record replaces the saved one.
+fn copy_records(current: &Path, saved: &Path) -> io::Result<()> {
+    for (from, to) in [(current, saved), (saved, current)] {
+        for entry in fs::read_dir(from).into_iter().flatten() {
+            let name = entry?.file_name();
+            let (record, copy) = (fs::read(from.join(&name))?, to.join(name));
+            if !fs::read(&copy).is_ok_and(|old| from == saved || old == record) {
+                fs::create_dir_all(to)?;
+                replace_file(&copy, &record, 0o600)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -51,6 +87,22 @@ mod tests {
                 skep_holder::SOCKET_MOUNT
             ]
         );
+    }
+
+    #[test]
+    fn the_newest_record_of_a_tunnel_returns_after_a_reboot() {
+        let folder = tempfile::tempdir().unwrap();
+        let [current, saved] = ["run", "state"].map(|name| folder.path().join(name));
+        fs::create_dir(&current).unwrap();
+        for record in ["older", "newer"] {
+            fs::write(current.join("vpn"), record).unwrap();
+            copy_records(&current, &saved).unwrap();
+        }
+
+        fs::remove_dir_all(&current).unwrap();
+        copy_records(&current, &saved).unwrap();
+
+        assert_eq!(fs::read_to_string(current.join("vpn")).unwrap(), "newer");
     }
 
     #[test]

@@ -108,6 +108,7 @@ pub fn start(
                     () = cleanup => None,
                     () = strays.run(Path::new("/run")) => None,
                     () = pace.follow(&socket) => None,
+                    () = crate::holders::keep_tunnel_records(&daemon.config().state_dir, &pace) => None,
                     () = crate::attached::run(&daemon, &socket, &pace) => None,
                 }
             }

@@ -11,7 +11,11 @@ use crate::docker::machines::machine::{IMAGE, Machine, eventually};
 
 /// Nothing is sent to these addresses, because the machine counts and drops their packets.
 const SITE: &str = "203.0.113.9";
+const PEER: &str = "100.64.0.2";
 const VPN_SERVER: &str = "203.0.113.1";
+/// The routes with which OpenVPN sends all traffic into its tunnel.
+const ALL_TRAFFIC: &str =
+    "real-ip route add 0.0.0.0/1 dev wg0; real-ip route add 128.0.0.0/1 dev wg0";
 /// The most machines that run at a time.
 const MACHINES_MAX: u64 = 5;
 
@@ -72,7 +76,8 @@ pub fn services(release: u32) -> String {
       - |
         trap 'ip link del wg0; sleep 1; exit 0' TERM; {sign}
         sleep 1; real-ip link add wg0 type vxlan id 9 remote {VPN_SERVER} dstport 1194
-        real-ip link set wg0 arp off up; ip route add {SITE} dev wg0; wait
+        real-ip link set wg0 arp off up; set -- $$(real-ip route show default)
+        ip route add {VPN_SERVER} via $$3; {ALL_TRAFFIC}; wait
       - runs
   guest:
     <<: *all
@@ -115,10 +120,7 @@ pub fn wait_for_traffic(home: &Home) {
 
 /// The commands with which OpenVPN and `wg-quick` route all traffic into a tunnel, and take it out.
 const ROUTINGS: [[&str; 2]; 2] = [
-    [
-        "real-ip route add 0.0.0.0/1 dev wg0; real-ip route add 128.0.0.0/1 dev wg0",
-        "real-ip link set wg0 down; real-ip link set wg0 up",
-    ],
+    [ALL_TRAFFIC, "real-ip link set wg0 down; real-ip link set wg0 up"],
     [
         "real-ip route add default dev wg0 table 9; real-ip rule add not fwmark 9 table 9
          real-ip rule add table main suppress_prefixlength 0",
@@ -130,20 +132,27 @@ const ROUTINGS: [[&str; 2]; 2] = [
 async fn guests_send_nothing_while_the_tunnel_is_gone_and_return_with_it() {
     let Some(home) = Home::start().await else { return };
     prepare(&home);
-    // The owner stays healthy without its routes.
-    home.save(&services(1).replace("grep -q wg0'", "grep -q wg0 && touch /up; test -e /up'"));
+    // The tunnel has only the route to a peer at first. The owner stays healthy without routes.
+    let peer = format!("{PEER} dev wg0");
+    let services = services(1).replace(ALL_TRAFFIC, &format!("ip route add {peer}"));
+    home.save(&services.replace("grep -q wg0'", "grep -q wg0 && touch /up; test -e /up'"));
     home.sh("skep up --quiet");
     let in_vpn = |line: &str| home.sh(&format!("skep exec vpn sh -ec '{line}'"));
     let gateway = in_vpn("real-ip route show default").split(' ').nth(2).unwrap().to_owned();
     let takes_default_route =
         |words: &str| in_vpn(&format!("real-ip route get {words} 2>&1; true")).contains(&gateway);
-    assert!(takes_default_route("192.0.2.1"), "the tunnel is only for the site so far");
-    in_vpn(&format!("real-ip route add {VPN_SERVER} via {gateway}"));
+    assert!(takes_default_route("192.0.2.1"), "the tunnel is only for the peer so far");
+    assert!(!in_vpn("real-ip rule").contains("unreachable"));
+    in_vpn(&format!("ip route del {peer}"));
+    assert!(takes_default_route(PEER));
 
-    for [add, remove] in ROUTINGS {
+    for (round, [add, remove]) in ROUTINGS.into_iter().enumerate() {
         in_vpn(add);
         wait_for_traffic(&home);
-        home.until(&format!("skep exec vpn real-ip rule | grep -v {SITE}"), "unreachable");
+        home.until("skep exec vpn real-ip rule", "unreachable");
+        if round == 0 {
+            home.sh("iptables -t raw -Z");
+        }
         let guest = home.real("guest");
 
         in_vpn(remove);
@@ -174,6 +183,43 @@ async fn without_a_health_check_guests_wait_for_the_tunnel_and_its_loss_restarts
 
     assert_ne!(home.real("vpn"), owner);
     assert_eq!(leaks(&home), 0);
+    home.until("ls /var/lib/skep/holder/tunnels | wc -l", "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guests_start_without_a_full_tunnel_unless_a_vpn_client_is_connecting() {
+    let Some(home) = Home::start().await else { return };
+    prepare(&home);
+    let mesh =
+        "real-ip link add ts0 type veth; ip link set ts0 up; ip route add 100.64.0.2 dev ts0";
+    let owners = [
+        ("userspace", "true --tun=userspace-networking"),
+        ("mesh", &format!("true tailscaled; {mesh}")),
+        ("unused", "true"),
+        ("slow", "true openvpn"),
+    ];
+    let services = owners.map(|(name, script)| {
+        format!(
+            "
+  {name}: {{<<: *all, image: '127.0.0.1:1/vpn:1', cap_add: [NET_ADMIN], devices: [/dev/net/tun],
+    command: [sh, -c, '{script}; sleep 9999 & wait']}}
+  {name}-guest: {{<<: *all, network_mode: 'service:{name}'}}"
+        )
+    });
+    home.save(&services.concat());
+    home.sh("skep up --quiet --detach");
+    let wait_for_guest =
+        |name| home.until(&format!("skep exec {name}-guest echo $((6 * 7))"), "42");
+
+    wait_for_guest("userspace");
+    assert_eq!(home.real("unused-guest"), "", "it still waits for a sign of a tunnel");
+    wait_for_guest("mesh");
+    let guest = home.real("mesh-guest");
+    home.sh("skep exec mesh ip route del 100.64.0.2");
+    wait_for_guest("unused");
+
+    home.until("skep logs slow", "the guests wait for a tunnel");
+    assert_eq!([home.real("mesh-guest"), home.real("slow-guest")], [guest, String::new()]);
 }
 
 fn cause(home: &Home, fault: Fault) {

@@ -6,7 +6,7 @@ use skep_ca::Role;
 use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote::ssh::SshHost, target::Target,
 };
-use skep_objects::time::unix_seconds;
+use skep_objects::{encryption::is_public, time::unix_seconds};
 use skep_proto::{
     skep::{DiagnosisReportRequest, GetKeysRequest, GetStatusResponse, JoinRequest},
     swarmkit::raft_member_status::Reachability,
@@ -17,7 +17,7 @@ use super::{
     members::{self, Member},
     obstacles, ports, refuse,
     release::{Release, numbers},
-    until_interrupted,
+    subnets, until_interrupted,
 };
 use crate::swarm::membership;
 
@@ -45,7 +45,7 @@ pub struct Add {
     /// Address by which the other machines reach it [default: that of its route to the managers]
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
-    /// Install Docker without asking, if it is missing
+    /// Do not ask before installing Docker, or if the swarm's subnets overlap the machine's routes
     #[arg(short, long)]
     yes: bool,
 }
@@ -56,10 +56,15 @@ struct Swarm<'s> {
     /// The status of the manager that `connection` leads to.
     status: GetStatusResponse,
     members: &'s [Member],
-    /// The managers that work.
-    managers: Vec<&'s Member>,
-    /// The known SSH addresses of those.
-    hosts: Vec<SshHost>,
+    /// The managers that work, each with its SSH address if that is known.
+    managers: Vec<(&'s Member, Option<SshHost>)>,
+}
+
+impl Swarm<'_> {
+    /// Returns the known SSH addresses of the managers that work.
+    fn hosts(&self) -> impl Iterator<Item = &SshHost> {
+        self.managers.iter().filter_map(|(_, host)| host.as_ref())
+    }
 }
 
 impl Add {
@@ -75,13 +80,12 @@ impl Add {
         };
         let mut managers = Vec::from_iter(members.iter().filter(works));
         managers.sort_by_key(|manager| !manager.has_id(&status.node_id));
-        let hosts = managers
-            .iter()
-            .filter_map(|manager| manager.known_host(target, &status.node_id).transpose());
-        let hosts = hosts.collect::<Result<_, _>>()?;
+        let with_host =
+            |manager| Ok((manager, Member::known_host(manager, target, &status.node_id)?));
+        let managers = managers.into_iter().map(with_host).collect::<Result<_, Failure>>()?;
 
         until_interrupted(self.add(
-            &Swarm { connection, status, members: &members, managers, hosts },
+            &Swarm { connection, status, members: &members, managers },
             host,
             release,
         ))
@@ -116,7 +120,10 @@ impl Add {
                 None => Some(kept_release(swarm).await?),
             };
             refuse(&machine.named(self.obstacles(swarm, &machine, release.as_ref()).await?))?;
+            let networks = subnets::networks(swarm.connection).await?;
+            subnets::confirm_overlaps(swarm.connection, &machine, &networks, self.yes).await?;
             machine.prepare(release.as_ref(), self.yes).await?;
+            subnets::create_gateway_bridge(&machine, &networks).await?;
         }
 
         let daemon = machine.connect().await?;
@@ -126,7 +133,7 @@ impl Add {
                 remote_addrs: swarm
                     .managers
                     .iter()
-                    .filter_map(|it| Some(it.manager()?.addr.clone()))
+                    .filter_map(|(it, _)| Some(it.manager()?.addr.clone()))
                     .collect(),
                 token: if self.manager { keys.manager_join_token } else { keys.worker_join_token },
                 advertise_addr: self.advertise_addr.clone().unwrap_or_default(),
@@ -183,14 +190,18 @@ impl Add {
             return Ok(found);
         }
 
-        found.extend(ports::closed_on_managers(machine, &swarm.managers).await?);
-        let address =
-            match (&self.advertise_addr, swarm.managers.iter().find_map(|it| it.manager_address()))
-            {
-                (Some(given), _) => given.parse().ok(),
-                (None, Some(manager)) => ports::address_towards(machine, manager.ip()).await?,
-                (None, None) => None,
-            };
+        let closed = ports::closed_on_managers(machine, &swarm.managers).await?;
+        found.extend(closed.obstacles);
+        // The machine will get another address, so nothing is said about its present one.
+        if closed.is_in_other_network {
+            return Ok(found);
+        }
+        let manager_ip = swarm.managers.iter().find_map(|(it, _)| Some(it.manager_address()?.ip()));
+        let address = match (&self.advertise_addr, manager_ip) {
+            (Some(given), _) => given.parse().ok(),
+            (None, Some(manager)) => ports::address_towards(machine, manager).await?,
+            (None, None) => None,
+        };
         let former =
             swarm.members.iter().filter(|member| address.is_some() && member.ip() == address);
         found.extend(former.map(|member| {
@@ -202,8 +213,9 @@ impl Add {
         }));
 
         // Without SSH to a manager, the join and the overlay test find a closed port.
-        if let Some((manager, address)) = swarm.hosts.first().zip(address) {
-            match ports::closed_on_machine(manager, address, self.manager).await {
+        if let Some((manager, address)) = swarm.hosts().next().zip(address) {
+            let is_public = manager_ip.is_some_and(is_public);
+            match ports::closed_on_machine(manager, is_public, address, self.manager).await {
                 Ok(closed) => found.extend(closed),
                 Err(failure) => eprintln!("Warning: {failure}"),
             }
@@ -223,7 +235,7 @@ async fn clock_offset(connection: &Connection) -> Result<i64, Failure> {
 /// Fetches the release that the swarm runs, from the first manager that has kept it.
 async fn kept_release(swarm: &Swarm<'_>) -> Result<Release, Failure> {
     let version = &swarm.status.version;
-    for host in &swarm.hosts {
+    for host in swarm.hosts() {
         eprintln!("{}: fetching its release", host.host);
         let archive = run(host, SEND_KEPT_RELEASE, &[]).await;
         match archive

@@ -1,6 +1,6 @@
 //! `skep swarm init ssh://…`.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use skep_ca::Role;
 use skep_ctl_base::{
@@ -9,7 +9,7 @@ use skep_ctl_base::{
 
 use super::{
     machine::{Machine, parse_address},
-    members, obstacles, refuse,
+    members, nat, obstacles, refuse,
     release::Release,
     until_interrupted,
 };
@@ -60,6 +60,12 @@ impl InitOverSsh {
             }
             initialize(&daemon, is_new).await?;
             members::admit(&daemon, &machine, &daemon).await?;
+            if let Ok(advertised) = daemon.status().await?.advertise_addr.parse::<SocketAddr>()
+                && let Some(note) =
+                    nat::note_for_first_manager(&machine.host, advertised.ip()).await
+            {
+                machine.report(note);
+            }
 
             Output::stdout().line(format!(
                 "{} is a manager, and the current context is {}.\n\

@@ -9,10 +9,12 @@ mod facts;
 mod init;
 mod machine;
 mod members;
+mod nat;
 mod notes;
 mod obstacles;
 mod ports;
 mod release;
+mod subnets;
 mod upgrade;
 
 use skep_ctl_base::errors::Failure;

@@ -14,7 +14,8 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::cluster::cluster;
 use skep_objects::{
-    cluster::DEFAULT_DATA_PATH_PORT, network::is_ingress, node::GOSSIP_PORT, overlay::Overlay,
+    cluster::DEFAULT_DATA_PATH_PORT, encryption::is_public, network::is_ingress, node::GOSSIP_PORT,
+    overlay::Overlay,
 };
 use skep_proto::swarmkit::{Network, Node};
 use tokio::time::{Instant, sleep};
@@ -22,12 +23,15 @@ use tokio::time::{Instant, sleep};
 use super::{
     machine::{Machine, failed, run},
     members::{self, Member},
+    nat,
 };
 
 /// The network namespace in which an engine is attached to the ingress network.
 const INGRESS_NAMESPACE: &str = "/var/run/docker/netns/ingress_sbox";
 /// Nothing listens on this port, so a refusal proves that packets have passed in both directions.
 const CLOSED_PORT: u16 = 9;
+/// If this port answers, the address can be reached, and only other ports are closed.
+const SSH_PORT: u16 = 22;
 /// The machines that overlay traffic is sent to.
 const PEERS_MAX: usize = 8;
 /// Engines learn each other's addresses within seconds, or else at their next full exchange, which
@@ -68,31 +72,70 @@ async fn connect(
     Ok(String::from_utf8_lossy(&output).lines().filter_map(answer).collect())
 }
 
-/// Returns the ports of these managers that the machine cannot reach.
+/// What keeps a new machine from the managers.
+#[derive(Default)]
+pub struct Closed {
+    /// A text for each closed port, or for each manager that may be behind NAT.
+    pub obstacles: Vec<String>,
+    /// Whether the machine has no way to the private address of a manager.
+    pub is_in_other_network: bool,
+}
+
+/// Tests the ports of these managers from the machine. Each comes with its SSH address, if known.
 pub async fn closed_on_managers(
     machine: &Machine,
-    managers: &[&Member],
-) -> Result<Vec<String>, Failure> {
-    let mut names = BTreeMap::new();
-    for manager in managers {
-        let Some(address) = manager.manager_address() else { continue };
-        names.insert(address, manager.name());
-        if manager.engine.as_ref().is_some_and(Node::is_ready) {
-            names.insert(SocketAddr::new(address.ip(), GOSSIP_PORT), manager.name());
+    managers: &[(&Member, Option<SshHost>)],
+) -> Result<Closed, Failure> {
+    let targets = |manager: &Member| {
+        let address = manager.manager_address();
+        let has_engine = manager.engine.as_ref().is_some_and(Node::is_ready);
+        let gossip = address.filter(|_| has_engine).map(|it| SocketAddr::new(it.ip(), GOSSIP_PORT));
+        Vec::from_iter(address.into_iter().chain(gossip))
+    };
+    let all = Vec::from_iter(managers.iter().flat_map(|(manager, _)| targets(manager)));
+    let answers = connect(&machine.host, "", &all).await?;
+
+    let mut closed = Closed::default();
+    for (manager, host) in managers {
+        let (name, targets) = (manager.name(), targets(manager));
+        let is_silent = targets.iter().all(|target| answers.get(target) == Some(&Answer::Blocked));
+        if is_silent && let Some(text) = behind_nat(machine, name, &targets, host.as_ref()).await? {
+            closed.obstacles.push(text);
+            closed.is_in_other_network = true;
+            continue;
         }
+        let is_closed =
+            |target: &&SocketAddr| answers.get(target).is_some_and(|it| *it != Answer::Open);
+        closed.obstacles.extend(targets.iter().filter(is_closed).map(|target| {
+            let (port, ip) = (target.port(), target.ip());
+            format!("it cannot reach TCP port {port} of {name} ({ip}); open that port for it")
+        }));
+    }
+    Ok(closed)
+}
+
+/// Explains why none of a manager's `targets` answers, unless closed ports are the only cause.
+async fn behind_nat(
+    machine: &Machine,
+    name: &str,
+    targets: &[SocketAddr],
+    host: Option<&SshHost>,
+) -> Result<Option<String>, Failure> {
+    let Some(&own) = targets.first().filter(|own| !is_public(own.ip())) else { return Ok(None) };
+    let others = match host {
+        Some(host) => nat::other_addresses(host, own.ip()).await,
+        None => Vec::new(),
+    };
+    let ssh = SocketAddr::new(own.ip(), SSH_PORT);
+    let outer = others.into_iter().map(|ip| SocketAddr::new(ip, own.port()));
+    let answers = connect(&machine.host, "", &Vec::from_iter(outer.chain([ssh]))).await?;
+    if answers.get(&ssh) != Some(&Answer::Blocked) {
+        return Ok(None);
     }
 
-    let answers = connect(&machine.host, "", &Vec::from_iter(names.keys().copied())).await?;
-    let closed = answers.into_iter().filter(|(_, answer)| *answer != Answer::Open);
-    let texts = closed.map(|(target, _)| {
-        format!(
-            "it cannot reach TCP port {} of {} ({}); open that port for it",
-            target.port(),
-            names[&target],
-            target.ip()
-        )
-    });
-    Ok(texts.collect())
+    let outer = answers.iter().find(|(_, answer)| **answer == Answer::Open).map(|(it, _)| it.ip());
+    let ports = Vec::from_iter(targets.iter().map(|target| format!("TCP port {}", target.port())));
+    Ok(Some(nat::of_manager(name, own.ip(), outer, &ports.join(" and "))))
 }
 
 /// Returns the machine's own address on the route to a manager, which its daemon advertises.
@@ -112,14 +155,24 @@ pub async fn address_towards(
 /// port that a firewall lets pass refuses the connection.
 pub async fn closed_on_machine(
     manager: &SshHost,
+    is_manager_public: bool,
     address: IpAddr,
     is_manager: bool,
 ) -> Result<Vec<String>, Failure> {
     let ports = is_manager.then_some(MANAGER_PORT).into_iter().chain([GOSSIP_PORT]);
+    let may_be_nat = is_manager_public && !is_public(address);
+    let ports = ports.chain(may_be_nat.then_some(SSH_PORT));
     let answers =
         connect(manager, "", &Vec::from_iter(ports.map(|port| SocketAddr::new(address, port))))
             .await?;
-    let closed = answers.into_iter().filter(|(_, answer)| *answer == Answer::Blocked);
+    let is_silent = !answers.is_empty() && answers.values().all(|it| *it == Answer::Blocked);
+    if may_be_nat && is_silent {
+        return Ok(vec![nat::of_new_machine(&manager.host, address)]);
+    }
+
+    let closed = answers
+        .into_iter()
+        .filter(|(target, answer)| *answer == Answer::Blocked && target.port() != SSH_PORT);
     let texts = closed.map(|(target, _)| {
         format!(
             "the manager {} cannot reach its TCP port {} at {address}; open that port, or add --advertise-addr with another address",
@@ -213,6 +266,11 @@ async fn advice(
         .filter(|port| *port > 0)
         .unwrap_or(DEFAULT_DATA_PATH_PORT);
     let is_encrypted = Overlay { network: ingress, members: Vec::new() }.is_encrypted();
-    let esp = if is_encrypted { " and IP protocol 50 (ESP)" } else { "" };
-    Ok(format!("Open UDP port {port}{esp} between these machines, in both directions"))
+    if !is_encrypted {
+        return Ok(format!("Open UDP port {port} between these machines, in both directions"));
+    }
+    Ok(format!(
+        "If one of them is behind NAT, which encrypted traffic does not pass, use a VPN. Otherwise \
+         open UDP port {port} and IP protocol 50 (ESP) between them, in both directions"
+    ))
 }

@@ -2,6 +2,7 @@
 //! A script stands in for systemd; the tests in virtual machines have the real one, and apt.
 
 pub mod lab;
+mod nat;
 mod other_programs;
 
 use std::path::Path;

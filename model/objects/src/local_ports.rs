@@ -1,12 +1,17 @@
 //! Ports that are open on one address only. An engine cannot limit the port of a task, so the
-//! `skepd` of the task's node listens there, and passes the traffic on.
+//! `skepd` of the task's node has the kernel forward the traffic to it.
 
-use std::{fmt, net::SocketAddr, str::FromStr};
+use std::{collections::BTreeSet, fmt, net::SocketAddr, str::FromStr};
 
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_proto::swarmkit::{Service, ServiceSpec, Task, TaskState, port_config::Protocol};
+use skep_store::Tables;
 
-use crate::labels::{self, LOCAL_PORTS};
+use crate::{
+    containers::tasks_of,
+    labels::{self, LOCAL_PORTS},
+    task::{self, created_at, has_ended, is_wanted},
+};
 
 /// The most ports of a service. Each takes a socket of the daemon.
 pub const PORTS_MAX: usize = 1_000;
@@ -26,6 +31,19 @@ impl LocalPort {
     /// Whether only programs on its machine reach it.
     pub fn is_on_loopback(&self) -> bool {
         self.address.ip().to_canonical().is_loopback()
+    }
+
+    /// Returns the address on the node and whether it is UDP. Only one port can have these.
+    pub fn socket(&self) -> (SocketAddr, bool) {
+        let mut address = self.address;
+        address.set_ip(address.ip().to_canonical());
+        (address, self.is_udp)
+    }
+
+    /// Returns the protocol and number of the host-mode port that conflicts with it.
+    pub fn key(&self) -> (i32, u32) {
+        let protocol = if self.is_udp { Protocol::Udp } else { Protocol::Tcp };
+        (protocol.into(), self.address.port().into())
     }
 }
 
@@ -72,6 +90,27 @@ pub fn of(spec: &ServiceSpec) -> Vec<LocalPort> {
 /// Returns the ports of a stored service.
 pub fn of_service(service: &Service) -> Vec<LocalPort> {
     service.spec.as_ref().map(of).unwrap_or_default()
+}
+
+/// Returns the IDs of the nodes on which a service holds its ports. It holds them also while a task
+/// is replaced, so that no other service gets them then. A stopped service holds none.
+pub fn nodes_of<'t>(tables: &'t Tables, service: &Service) -> BTreeSet<&'t str> {
+    let is_assigned = |task: &&Task| task::state(task) >= TaskState::Assigned as i32;
+    let (assigned, waiting): (Vec<_>, Vec<_>) = tasks_of(tables, service).partition(is_assigned);
+    if !assigned.iter().chain(&waiting).copied().any(is_wanted) {
+        return BTreeSet::new();
+    }
+    let will_restart = |task: &Task| task.desired_state == TaskState::Running as i32;
+    let present = assigned.iter().filter(|task| !has_ended(task) || will_restart(task));
+    let replaced = waiting.iter().filter(|task| is_wanted(task)).filter_map(|next| {
+        let precedes = |task: &&&Task| {
+            task.slot == next.slot
+                && !task.node_id.is_empty()
+                && (next.node_id.is_empty() || next.node_id == task.node_id)
+        };
+        assigned.iter().filter(precedes).max_by_key(|task| created_at(task))
+    });
+    present.chain(replaced).map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect()
 }
 
 /// Replaces the ports of a spec.

@@ -10,11 +10,7 @@ use skep_deployer::{
     references::{by_id, container, without_missing},
 };
 use skep_objects::{
-    containers::{is_running, tasks_of},
-    https_route::password_secret,
-    labels::HTTPS_PASSWORD,
-    local_ports::{self, LocalPort},
-    node::is_engine,
+    https_route::password_secret, labels::HTTPS_PASSWORD, local_ports, node::is_engine,
     volumes::spec_name,
 };
 use skep_proto::{
@@ -45,7 +41,15 @@ pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
         let whole = plan.with_ids(tables, spec)?;
-        let mut existing = by_id(&without_missing(spec, tables), tables)?;
+        let mut existing = without_missing(spec, tables);
+        // Fixed addresses say nothing about a network that is replaced.
+        for config in existing.task.iter_mut().flat_map(|task| &mut task.networks) {
+            let mut replaced = plan.replacing_networks().flat_map(|it| &it.annotations);
+            if replaced.any(|network| network.name == config.target) {
+                config.addresses.clear();
+            }
+        }
+        let mut existing = by_id(&existing, tables)?;
         if password_secret(spec).is_some_and(|name| creates_secret(plan, name)) {
             existing.annotations.get_or_insert_default().labels.remove(HTTPS_PASSWORD);
         }
@@ -61,13 +65,12 @@ pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
 /// Refuses a port on one address that a service outside the plan uses, if the swarm has only one
 /// node for both.
 fn local_ports_are_free(tables: &Tables, plan: &DeploymentPlan) -> Result<(), Refused> {
-    let socket = |port: &LocalPort| (port.address, port.is_udp);
     let mut added = HashMap::new();
     for change in &plan.services {
         let old = HashSet::<_>::from_iter(
-            change.old.iter().flat_map(local_ports::of).map(|it| socket(&it)),
+            change.old.iter().flat_map(local_ports::of).map(|it| it.socket()),
         );
-        let new = change.new.iter().flat_map(local_ports::of).map(|port| socket(&port));
+        let new = change.new.iter().flat_map(local_ports::of).map(|port| port.socket());
         added.extend(
             new.filter(|socket| !old.contains(socket)).map(|socket| (socket, &change.name)),
         );
@@ -83,9 +86,9 @@ fn local_ports_are_free(tables: &Tables, plan: &DeploymentPlan) -> Result<(), Re
             continue;
         };
         let taken =
-            local_ports::of(spec).into_iter().find_map(|port| added.get_key_value(&socket(&port)));
+            local_ports::of(spec).into_iter().find_map(|port| added.get_key_value(&port.socket()));
         if let Some(((address, _), name)) =
-            taken.filter(|_| tasks_of(tables, other).any(is_running))
+            taken.filter(|_| !local_ports::nodes_of(tables, other).is_empty())
         {
             let other = spec_name(spec);
             return Err(Refused(format!(

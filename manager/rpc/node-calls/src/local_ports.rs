@@ -1,17 +1,9 @@
 //! Tells each node which ports on one address it is to open. The loop compares that with the node's
 //! report, so it keeps no state, and repeats what was lost.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
-use skep_objects::{
-    containers::{reporter, tasks_of},
-    local_ports,
-    node::machines,
-    task::{has_ended, is_wanted},
-};
+use skep_objects::{containers::reporter, local_ports, node::machines};
 use skep_proto::{
     skep::{LocalPort, LocalPorts, NodeCommand},
     swarmkit::Service,
@@ -51,17 +43,18 @@ fn key(port: &LocalPort) -> (&str, &str) {
     (&port.service_id, &port.port)
 }
 
-/// Returns the ports of each node, by its ID. A port stays open while a task is replaced, and
-/// closes at once when its service is stopped.
+/// Returns the ports of each node, by its ID. Those of older services come first: if two services
+/// ask for a port that is not open yet, the node gives it to the first.
 fn wanted(tables: &Tables) -> HashMap<&str, Vec<LocalPort>> {
+    let services = tables.all::<Service>().map(|it| (it, local_ports::of_service(it)));
+    let mut services = Vec::from_iter(services.filter(|(_, ports)| !ports.is_empty()));
+    services.sort_by_key(|(service, _)| {
+        service.meta.as_ref().and_then(|meta| meta.created_at).map(|at| (at.seconds, at.nanos))
+    });
+
     let mut wanted = HashMap::<&str, Vec<LocalPort>>::new();
-    for service in tables.all::<Service>() {
-        let ports = local_ports::of_service(service);
-        if ports.is_empty() || !tasks_of(tables, service).any(is_wanted) {
-            continue;
-        }
-        let tasks = tasks_of(tables, service).filter(|task| !has_ended(task));
-        for node_id in BTreeSet::from_iter(tasks.map(|task| task.node_id.as_str())) {
+    for (service, ports) in services {
+        for node_id in local_ports::nodes_of(tables, service) {
             wanted.entry(node_id).or_default().extend(ports.iter().map(|port| LocalPort {
                 service_id: service.id.clone(),
                 port: port.to_string(),

@@ -136,10 +136,12 @@ async fn a_port_stays_open_while_its_task_is_replaced_and_closes_when_its_servic
         task("old", Running, Shutdown),
         Task { node_id: String::new(), ..task("new", Pending, Running) },
     );
+    let moved = Task { node_id: "other".into(), ..task("new", Running, Running) };
     for (case, tasks, is_open) in [
         ("running", vec![task("old", Running, Running)], true),
         ("being replaced", vec![stopping.clone(), successor.clone()], true),
-        ("gone from the node", vec![task("old", Shutdown, Shutdown), successor], false),
+        ("between two tasks", vec![task("old", Shutdown, Shutdown), successor], true),
+        ("gone from the node", vec![task("old", Shutdown, Shutdown), moved], false),
         ("being stopped", vec![stopping], false),
     ] {
         let leader = Leader::new().await;
@@ -165,4 +167,28 @@ async fn a_port_stays_open_while_its_task_is_replaced_and_closes_when_its_servic
         let sent = Vec::from_iter(sent.iter().map(|port| port.port.as_str()));
         assert_eq!(sent, Vec::from_iter(is_open.then_some("127.0.0.1:8080:80")), "{case}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_older_service_comes_first_in_the_list_of_a_node_whatever_its_id() {
+    let leader = Leader::new().await;
+    for name in ["live", "copy"] {
+        let mut service = Service { id: name.into(), ..Default::default() };
+        let annotations = service.spec.get_or_insert_default().annotations.get_or_insert_default();
+        annotations.name = name.into();
+        annotations.labels.insert(LOCAL_PORTS.into(), "127.0.0.1:8080:80".into());
+        leader.create(service).await;
+        let running = task(name, TaskState::Running, TaskState::Running);
+        leader.create(Task { service_id: name.into(), ..running }).await;
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    let mut commands = leader.link(ORIGINAL).await.unwrap();
+    let report = NodeReport { local_ports: Some(LocalPorts::default()), ..Default::default() };
+    leader.reports.put("daemon".into(), report);
+    let Leader { store, reports, links, .. } = &leader;
+    tokio::spawn(local_ports::run(store.clone(), reports.clone(), links.clone()));
+
+    let sent = next(&mut commands).await.unwrap().local_ports.unwrap().ports;
+
+    assert_eq!(Vec::from_iter(sent.iter().map(|port| port.service_id.as_str())), ["live", "copy"]);
 }

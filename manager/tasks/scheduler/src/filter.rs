@@ -156,7 +156,7 @@ impl Filter {
             Filter::EngineVersion => has_engine(node.object(), requirements.min_engine),
             Filter::SwarmImage => !requirements.has_swarm_image || can_pull(node.object()),
             Filter::Holder => !requirements.needs_holder || holder::runs_on(node.object()),
-            Filter::HostPorts => node.ports_free(&requirements.ports),
+            Filter::HostPorts => node.has_free_ports(requirements),
             Filter::MaxReplicas => {
                 requirements.max_replicas == 0 || u64::from(of_service) < requirements.max_replicas
             }

@@ -17,6 +17,7 @@ pub mod enforcer;
 mod explain;
 mod failures;
 mod filter;
+mod local_ports;
 mod log_limit;
 mod nodes;
 mod place;
@@ -68,7 +69,8 @@ pub async fn run(store: Store, clock: Clock) {
     loop {
         let (_, mut blocked) =
             store.watch(Selector::any([skep_records::select::<BlockedSpecs>(&[""; 0])]));
-        let (view, watcher) = store.watch(Selector::kinds(&[Kind::Node, Kind::Task, Kind::Volume]));
+        let kinds = [Kind::Node, Kind::Service, Kind::Task, Kind::Volume];
+        let (view, watcher) = store.watch(Selector::kinds(&kinds));
         let Some(state) = load(view, clock.clone()).await else { continue };
         let scheduler = Scheduler { store: store.clone(), clock: clock.clone(), state };
         let stopped = tokio::select! {
@@ -122,6 +124,9 @@ impl Scheduler {
                 if let Err(stopped) = self.settle(written.ok()) {
                     return stopped;
                 }
+            }
+            if self.state.are_local_ports_stale {
+                self.state.load_local_ports(&self.store.view());
             }
             if writes.len() < WRITES_MAX {
                 let decisions = self.state.decide(self.clock.now(), DECISIONS_MAX);

@@ -1,17 +1,18 @@
 //! The scheduler's view of the nodes: the objects and their free resources.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
 use skep_proto::{
-    ids::{NodeId, TaskId},
+    ids::{Id, NodeId, TaskId},
     swarmkit::{GenericResource, Node, Resources},
 };
 
-use super::requirements::{GroupSpec, HostPort};
+use super::requirements::{GroupSpec, HostPort, Requirements};
 use crate::{
+    local_ports::{LocalPorts, PortsByService},
     placement::{GenericPool, Reservation, node_accepts_tasks},
     volumes::Volumes,
 };
@@ -35,6 +36,7 @@ pub struct NodeInfo {
     /// Ports in use, and how many tasks have each: an old task and the one that replaces it may
     /// overlap.
     ports: HashMap<HostPort, u32>,
+    local_ports: LocalPorts,
     /// Tasks that hold something here.
     tasks: HashSet<TaskId>,
     /// The number of wanted tasks.
@@ -63,6 +65,7 @@ impl NodeInfo {
             free_memory_bytes: 0,
             free_generic: GenericPool::default(),
             ports: HashMap::new(),
+            local_ports: LocalPorts::default(),
             tasks: HashSet::new(),
             active: 0,
         };
@@ -190,9 +193,20 @@ impl NodeInfo {
         self.free_generic.clone().claim(&wanted.generic).unwrap_or_default()
     }
 
-    /// Whether all these ports are free.
-    pub fn ports_free(&self, ports: &[HostPort]) -> bool {
-        ports.iter().all(|port| !self.ports.contains_key(port))
+    /// Returns the ports on one address that are held on the node.
+    pub fn local_ports(&self) -> &LocalPorts {
+        &self.local_ports
+    }
+
+    /// Returns the ports of a task that other tasks have in host mode.
+    pub fn taken_ports(&self, requirements: &Requirements) -> impl Iterator<Item = HostPort> {
+        self.local_ports.host_ports(requirements).filter(|port| self.ports.contains_key(port))
+    }
+
+    /// Whether all ports of a task are free, in host mode and on one address.
+    pub fn has_free_ports(&self, requirements: &Requirements) -> bool {
+        self.taken_ports(requirements).next().is_none()
+            && self.local_ports.conflict(requirements).is_none()
     }
 }
 
@@ -206,6 +220,7 @@ fn reported(node: &Node) -> Option<&Resources> {
 pub struct Nodes {
     /// The cluster volumes, which the nodes share.
     pub(crate) volumes: Volumes,
+    pub(crate) local_ports: Arc<PortsByService>,
     slots: Vec<Option<NodeInfo>>,
     free: Vec<NodeIndex>,
     by_id: HashMap<NodeId, NodeIndex>,
@@ -274,7 +289,9 @@ impl Nodes {
             }
             return index;
         }
-        let info = Some(NodeInfo::new(id, object, revision));
+        let mut info = NodeInfo::new(id, object, revision);
+        info.local_ports.by_service = Arc::clone(&self.local_ports);
+        let info = Some(info);
         let index = match self.free.pop() {
             Some(index) => {
                 self.slots[index as usize] = info;
@@ -315,7 +332,39 @@ impl Nodes {
         for port in &usage.spec.requirements.ports {
             *info.ports.entry(*port).or_default() += 1;
         }
+        let service = usage.spec.service.filter(|id| self.local_ports.contains_key(id));
+        info.local_ports.holders.extend(service);
         info.active += u32::from(usage.active);
+    }
+
+    /// Replaces the ports on one address and their holders. Returns the nodes that this affects.
+    pub(crate) fn set_local_ports(
+        &mut self,
+        by_service: PortsByService,
+        mut holders: HashMap<NodeIndex, BTreeSet<Id>>,
+    ) -> Vec<NodeIndex> {
+        let have_ports_changed = by_service != *self.local_ports;
+        if have_ports_changed {
+            self.local_ports = Arc::new(by_service);
+        }
+        let mut changed = Vec::new();
+        for (index, slot) in (0..).zip(&mut self.slots) {
+            let Some(info) = slot else { continue };
+            let holders = holders.remove(&index).unwrap_or_default();
+            if have_ports_changed || holders != info.local_ports.holders {
+                info.local_ports = LocalPorts { by_service: self.local_ports.clone(), holders };
+                changed.push(index);
+            }
+        }
+        self.generation += u64::from(!changed.is_empty());
+        changed
+    }
+
+    /// Frees the ports on one address that a service holds on a node.
+    pub(crate) fn release_local_ports(&mut self, index: NodeIndex, service: &Id) {
+        if let Some(info) = self.slots.get_mut(index as usize).and_then(Option::as_mut) {
+            info.local_ports.holders.remove(service);
+        }
     }
 
     /// Frees a task's resources.

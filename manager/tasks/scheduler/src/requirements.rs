@@ -98,6 +98,8 @@ impl PluginKind {
 /// The input of the filters, and the spread preferences.
 #[derive(Clone, Debug, Default)]
 pub struct Requirements {
+    /// The task's service, which may have ports on one address.
+    pub service: Option<Id>,
     /// Reserved resources.
     pub reservation: Reservation,
     /// Ports of the node itself.
@@ -138,6 +140,7 @@ impl Requirements {
     /// Returns what a task requires of its node.
     pub fn of(task: &Task) -> Requirements {
         Requirements {
+            service: task.service_id.parse().ok(),
             volume_owner: Owner::of(task),
             is_attachment: is_attachment(task),
             min_engine: min_engine(task.spec.as_deref(), task.service_annotations.as_ref()),
@@ -158,6 +161,7 @@ impl Requirements {
         let placement = spec.and_then(|spec| spec.placement.as_ref());
         let container = spec.and_then(TaskSpec::container);
         Requirements {
+            service: None,
             reservation: Reservation::of(spec),
             ports: host_ports(ports),
             max_replicas: placement.map_or(0, |p| p.max_replicas),

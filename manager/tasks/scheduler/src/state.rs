@@ -11,7 +11,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use skep_objects::task::{self, ended_by_itself, is_wanted};
+use skep_objects::{
+    local_ports,
+    task::{self, ended_by_itself, is_wanted},
+};
 use skep_proto::{
     ids::{Id, NodeId, TaskId},
     moves::TaskMove,
@@ -102,6 +105,8 @@ pub struct SchedulerState {
     pub(super) due: BTreeSet<TaskId>,
     /// Pending tasks that are no longer wanted.
     pub(super) unwanted: Vec<TaskId>,
+    /// Whether a service with ports on one address, or one of its tasks, has changed.
+    pub(super) are_local_ports_stale: bool,
     /// Groups without waiting tasks that still have filter results, the last used one at the end.
     remembered: VecDeque<GroupKey>,
 }
@@ -126,6 +131,7 @@ impl SchedulerState {
                 state.recall_failure(id, task, now);
             }
         }
+        state.load_local_ports(tables);
         state
     }
 
@@ -140,10 +146,21 @@ impl SchedulerState {
                 Event::Volume(change) => {
                     self.nodes.volumes.put(change.id.into(), change.new.clone())
                 }
-                Event::Task(change) => match &change.new {
-                    Some(task) => self.put_task(change.id.into(), task, now),
-                    None => self.forget(change.id.into()),
-                },
+                Event::Service(change) => {
+                    let mut versions = change.old.iter().chain(&change.new);
+                    self.are_local_ports_stale |=
+                        versions.any(|service| !local_ports::of_service(service).is_empty());
+                }
+                Event::Task(change) => {
+                    let task = change.new.as_ref().or(change.old.as_ref());
+                    let service = task.and_then(|task| task.service_id.parse().ok());
+                    self.are_local_ports_stale |=
+                        service.is_some_and(|id: Id| self.nodes.local_ports.contains_key(&id));
+                    match &change.new {
+                        Some(task) => self.put_task(change.id.into(), task, now),
+                        None => self.forget(change.id.into()),
+                    }
+                }
                 _ => {}
             }
         }
@@ -222,11 +239,18 @@ impl SchedulerState {
     /// [`put_task`](Self::put_task).
     pub fn revert(&mut self, id: TaskId) {
         self.forget(id);
+        self.are_local_ports_stale |= !self.nodes.local_ports.is_empty();
     }
 
     /// Forgets a task, and detaches the cluster volumes that only it used. Used for predictions.
     pub fn stop_and_detach(&mut self, id: TaskId, task: &Task) {
         self.forget(id);
+        let node = task.node_id.parse().ok().and_then(|node| self.nodes.index_of(&node));
+        if let Some((node, service)) = node.zip(task.service_id.parse().ok())
+            && self.of_service(Some(service), node) == 0
+        {
+            self.nodes.release_local_ports(node, &service);
+        }
         let volumes = task.volumes.iter().filter_map(|attachment| attachment.id.parse().ok());
         volumes.for_each(|volume| self.nodes.volumes.detach_unused(volume));
     }
@@ -420,7 +444,7 @@ impl SchedulerState {
     }
 
     /// Notes that the node has changed, so that the tasks waiting for it are checked again.
-    fn touch(&mut self, node: NodeIndex) {
+    pub(super) fn touch(&mut self, node: NodeIndex) {
         if !self.waiting.is_empty() {
             self.changed_nodes.insert(node);
         }

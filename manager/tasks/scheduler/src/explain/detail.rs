@@ -164,16 +164,20 @@ pub fn port_text(protocol: i32, port: u32) -> String {
 }
 
 fn ports(state: &SchedulerState, requirements: &Requirements, node: &NodeInfo) -> String {
-    let taken =
-        requirements.ports.iter().filter(|port| !node.ports_free(std::slice::from_ref(port)));
-    let taken: Vec<String> = taken
+    let on_one_address = node
+        .local_ports()
+        .conflict(requirements)
+        .map(|(service, port)| format!("port {} is in use by service {service}", port.address));
+    let taken: Vec<String> = node
+        .taken_ports(requirements)
         .map(|port| {
             let text = port_text(port.0, port.1);
-            match state.holder_of_port(node, *port) {
+            match state.holder_of_port(node, port) {
                 Some(task) => format!("port {text} is in use by task {task}"),
                 None => format!("port {text} is in use"),
             }
         })
+        .chain(on_one_address)
         .collect();
     taken.join("; ")
 }

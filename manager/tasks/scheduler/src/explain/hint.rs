@@ -55,6 +55,9 @@ pub fn hint(
                 listed(available.into_iter())
             )
         }
+        Filter::HostPorts if requirements.ports.is_empty() => {
+            "stop the service that has the port, choose another port, or add a node".to_owned()
+        }
         Filter::HostPorts => {
             let ports =
                 requirements.ports.iter().map(|(protocol, port)| port_text(*protocol, *port));

@@ -1,7 +1,8 @@
-//! The scheduler as tables: nodes and tasks in, placements and explanations out. Only `store` needs
-//! a store.
+//! The scheduler as tables: nodes and tasks in, placements and explanations out. Only `store` and
+//! `local_ports` need a store.
 
 mod filters;
+mod local_ports;
 mod properties;
 mod resources;
 mod sharing;

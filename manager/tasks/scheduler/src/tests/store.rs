@@ -20,13 +20,13 @@ use crate::run;
 /// Long enough for anything here.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-fn store() -> Store {
+pub(super) fn store() -> Store {
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
     Store::new(Arc::new(move || now), StdRng::seed_from_u64(1))
 }
 
 /// Waits until every task is as `done` says, and gives them.
-async fn until(store: &Store, done: impl Fn(&Task) -> bool) -> Vec<Arc<Task>> {
+pub(super) async fn until(store: &Store, done: impl Fn(&Task) -> bool) -> Vec<Arc<Task>> {
     let waiting = async {
         let (mut view, mut watcher) = store.watch(Selector::kinds(&[Kind::Task]));
         while !view.all::<Task>().all(|task| done(task)) {
@@ -38,11 +38,11 @@ async fn until(store: &Store, done: impl Fn(&Task) -> bool) -> Vec<Arc<Task>> {
     timeout(PATIENCE, waiting).await.expect("the tasks get there")
 }
 
-fn is_assigned(task: &Task) -> bool {
+pub(super) fn is_assigned(task: &Task) -> bool {
     task.status.as_ref().unwrap().state == i32::from(TaskState::Assigned)
 }
 
-async fn put(store: &Store, tasks: impl IntoIterator<Item = Task>) {
+pub(super) async fn put(store: &Store, tasks: impl IntoIterator<Item = Task>) {
     for result in store.batch(tasks, |tx, task| tx.create(task)).await {
         result.unwrap();
     }

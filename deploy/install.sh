@@ -148,6 +148,8 @@ install_all() {
     dpkg-deb --extract "$file" "$work/files"
     check_programs /usr/bin
     install_docker
+    # The package depends on nftables.
+    command -v nft > /dev/null || update_lists
     # After an upgrade that has failed, this version is registered, but the old skepd is in its place.
     apt_install --reinstall "$file"
   elif [ -e /usr/bin/skepd ]; then
@@ -158,6 +160,7 @@ install_all() {
     check_programs /usr/local/bin
     install_docker
     install_archive
+    command -v nft > /dev/null || echo "Warning: skepd needs the program nft; install the package nftables" >&2
   else
     fail "the release has no package for $architecture"
   fi

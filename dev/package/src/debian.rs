@@ -76,7 +76,7 @@ Version: {}
 Architecture: {architecture}
 Maintainer: Skep <skep@skep.invalid>
 Installed-Size: {kib}
-Depends: libc6 (>= {}){libgcc}
+Depends: libc6 (>= {}){libgcc}, nftables
 Recommends: ca-certificates, iproute2, restic
 Section: admin
 Priority: optional

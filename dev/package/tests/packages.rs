@@ -151,8 +151,8 @@ mod slow {
         let root = bare_root();
         let root = root.path();
         let dpkg = |arguments: &[&str]| {
-            run(Command::new("dpkg").arg("--log=/dev/null").arg("--root").arg(root).args(arguments))
-                .unwrap()
+            let options = ["--log=/dev/null", "--ignore-depends=nftables", "--root"];
+            run(Command::new("dpkg").args(options).arg(root).args(arguments)).unwrap()
         };
         dpkg(&["--install", deb.to_str().unwrap()]);
         let options = root.join("etc/default/skepd");

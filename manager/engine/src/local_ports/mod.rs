@@ -1,108 +1,102 @@
-//! Opens the ports on one address that the leader names, and passes their traffic on to the tasks
-//! of this node. The list is stored, so that the ports also open while there is no leader.
+//! Opens the ports on one address that the leader names, for the tasks of this node.
+//!
+//! `sockets` reserves each port. The kernel forwards its IPv4 traffic by rules that outlive the
+//! daemon: `ruleset` writes them, and `forwarding` keeps them in place. `tcp` and `udp` relay what
+//! the kernel cannot forward. The list is stored, so the ports also open while there is no leader.
 
+mod conntrack;
+mod forwarding;
+mod iptables;
+mod links;
+mod ruleset;
+mod sockets;
+mod stored;
 mod targets;
 mod tcp;
 #[cfg(test)]
 mod tests;
 mod udp;
 
-use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use prost::Message as _;
 use skep_engine_api::server::engine::Engine;
-use skep_host::{replace_file, spawn_blocking};
 use skep_objects::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts, NodeReport};
-use tokio::{
-    net::{TcpListener, UdpSocket},
-    sync::watch,
-    task::{AbortHandle, JoinSet},
-    time::sleep,
+use tokio::{sync::watch, time::sleep};
+
+use self::{
+    forwarding::Forwarding,
+    ruleset::Forward,
+    sockets::Sockets,
+    targets::{Found, Search},
 };
-use tracing::{info, warn};
 
-use self::targets::Targets;
+/// The interval between checks of the rules, and between attempts to open a port that is taken.
+/// A check runs no program unless something has changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-const FILE: &str = "local-ports";
-/// The interval between attempts to open a port that is taken, or whose address is missing.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Keeps the `wanted` ports open, and the report current. Dropping it closes them.
+/// Keeps the `wanted` ports open, and the report current. The kernel's rules stay if it is dropped.
 pub async fn run(
     engine: Engine,
     state_dir: PathBuf,
     mut wanted: watch::Receiver<LocalPorts>,
     report: watch::Sender<NodeReport>,
 ) {
-    let path = state_dir.join(FILE);
-    // The leader repeats a list that was lost.
-    let stored = tokio::fs::read(&path).await.unwrap_or_default();
-    let mut current = LocalPorts::decode(&*stored).unwrap_or_default();
-    let mut listeners = Listeners { engine, open: BTreeMap::new(), tasks: JoinSet::new() };
+    let mut current = stored::read(&state_dir).await;
+    let (mut search, mut sockets) = (Search::new(engine), Sockets::default());
+    let (found, mut forwarding) = (search.found(), Forwarding::new());
+    // The rules of the previous daemon stay until the engine or the leader says what has changed.
+    let (mut may_change_rules, mut saved) = (current.ports.is_empty(), current.clone());
 
     loop {
-        let states = listeners.update(&current).await;
-        let has_error = states.ports.iter().any(|port| !port.error.is_empty());
+        let mut states = sockets.update(&current, &found).await;
+        if states != saved {
+            stored::write(&state_dir, &states).await;
+            saved = states.clone();
+        }
+        may_change_rules |= search.update(&current).await;
+        if may_change_rules || !forwarding::has_table() {
+            let forwards = states.ports.iter().filter_map(|state| forward(state, &found));
+            if let Err(error) = forwarding.update(forwards.collect()).await {
+                let needs_rules = |state: &&mut skep::LocalPort| {
+                    forward(state, &found).is_some_and(|it| !it.address.ip().is_loopback())
+                };
+                for state in states.ports.iter_mut().filter(needs_rules) {
+                    state.error.clone_from(&error);
+                }
+            }
+        }
         report.send_if_modified(|report| report.local_ports.replace(states) != report.local_ports);
 
         tokio::select! {
-            () = sleep(RETRY_INTERVAL), if has_error => continue,
-            changed = wanted.changed() => if changed.is_err() {
-                return;
-            }
-        }
-        current = wanted.borrow_and_update().clone();
-        let (path, bytes) = (path.clone(), current.encode_to_vec());
-        if let Ok(Err(error)) = spawn_blocking(move || replace_file(&path, &bytes, 0o600)).await {
-            warn!(%error, "cannot store the ports on one address");
-        }
-    }
-}
-
-struct Listeners {
-    engine: Engine,
-    /// The task of each open port, by the service's ID and the port.
-    open: BTreeMap<(String, String), AbortHandle>,
-    tasks: JoinSet<()>,
-}
-
-impl Listeners {
-    /// Closes the ports that are not wanted, opens the others, and returns their states.
-    async fn update(&mut self, wanted: &LocalPorts) -> LocalPorts {
-        let key = |port: &skep::LocalPort| (port.service_id.clone(), port.port.clone());
-        let mut before = std::mem::take(&mut self.open);
-        self.open.extend(wanted.ports.iter().filter_map(|port| before.remove_entry(&key(port))));
-        // Another service may get one of these ports now, so they must be closed first.
-        before.values().for_each(AbortHandle::abort);
-        for _ in before {
-            self.tasks.join_next().await;
-        }
-
-        let (mut states, mut targets) = (wanted.clone(), BTreeMap::new());
-        for state in &mut states.ports {
-            if self.open.contains_key(&key(state)) {
-                continue;
-            }
-            let new = || Arc::new(Targets::new(self.engine.clone(), &state.service_id));
-            let targets = targets.entry(state.service_id.clone()).or_insert_with(new).clone();
-            match self.listen(&state.port, targets).await {
-                Ok(task) => {
-                    info!(port = state.port, service = state.service_id, "opened a port");
-                    self.open.insert(key(state), task);
+            () = sleep(CHECK_INTERVAL), if !current.ports.is_empty() || forwarding.is_used() => {}
+            () = search.changed() => {}
+            changed = wanted.changed() => {
+                if changed.is_err() {
+                    return;
                 }
-                Err(error) => state.error = error.to_string(),
+                current = wanted.borrow_and_update().clone();
+                may_change_rules = true;
             }
         }
-        states
     }
+}
 
-    async fn listen(&mut self, port: &str, targets: Arc<Targets>) -> io::Result<AbortHandle> {
-        let LocalPort { address, target, is_udp } = port.parse().map_err(io::Error::other)?;
-        Ok(if is_udp {
-            self.tasks.spawn(udp::serve(UdpSocket::bind(address).await?, targets, target))
-        } else {
-            self.tasks.spawn(tcp::serve(TcpListener::bind(address).await?, targets, target))
-        })
-    }
+/// Closes all ports of a node that is in no swarm.
+pub async fn close_all(state_dir: &Path) {
+    stored::remove(state_dir).await;
+    // The failure is logged, and the rules lead nowhere once the tasks have ended.
+    let _ = Forwarding::new().update(Vec::new()).await;
+}
+
+/// Returns what the kernel is to forward for a port, if that is reserved and has an IPv4 address.
+fn forward(state: &skep::LocalPort, found: &Found) -> Option<Forward> {
+    let port: LocalPort = state.port.parse().ok().filter(|_| state.error.is_empty())?;
+    let (SocketAddr::V4(address), is_udp) = port.socket() else { return None };
+    let targets = found.of(&state.service_id).current();
+    Some(Forward { address, is_udp, target_port: port.target, targets })
 }

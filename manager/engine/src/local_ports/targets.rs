@@ -1,96 +1,174 @@
 //! Finds the addresses at which this machine reaches the tasks of a service: those on the engine's
-//! gateway bridge. A task then sees the gateway as its client, as under Compose, and not its own
-//! loopback address, which databases trust.
+//! gateway bridge. A task then never sees its own loopback address, which databases trust.
 
-use std::{net::IpAddr, path::Path, time::Duration};
-
-use serde_json::json;
-use skep_engine_api::server::{
-    engine::{Engine, get},
-    error::ApiError,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    net::Ipv4Addr,
+    path::Path,
+    time::Duration,
 };
+
+use futures::{StreamExt as _, stream::BoxStream};
+use serde_json::{Value, json};
+use skep_engine_api::server::engine::{Engine, get};
+use skep_host::spawn_blocking;
+use skep_proto::skep::LocalPorts;
 use tokio::{
-    sync::Mutex,
+    sync::watch,
     time::{Instant, timeout},
 };
 
-use crate::{local_engine::unit, volumes::docker::encoded};
+use super::links::Link;
+use crate::{local_engine::unit, pace, volumes::docker::encoded};
 
-/// How long the addresses of running containers are used without asking the engine.
-const AGE_MAX: Duration = Duration::from_secs(2);
-/// How long it takes to notice the first container.
-pub const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// New connections wait for a search, which takes milliseconds.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
+/// The engine's events after which the targets may differ.
+const EVENTS: [&str; 4] = ["start", "die", "connect", "health_status"];
+/// A burst of up to this many events causes one search.
+const EVENTS_AT_ONCE: usize = 1_000;
+/// The interval between searches without an event.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(300);
+/// The delay after a search that has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// A search takes milliseconds, and the rules are not checked meanwhile.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct Targets {
-    engine: Engine,
-    service_id: String,
-    /// The lock is held during a search, so that all connections share one.
-    found: Mutex<Option<Found>>,
+/// A running container.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Target {
+    pub address: Ipv4Addr,
+    pub pid: u32,
+    pub link: Link,
 }
 
-struct Found {
-    at: Instant,
-    /// The address and the process ID of each container.
-    containers: Vec<(IpAddr, u64)>,
-}
-
-impl Found {
-    fn is_current(&self) -> bool {
-        let age_max = if self.containers.is_empty() { SEARCH_INTERVAL } else { AGE_MAX };
-        self.at.elapsed() < age_max && self.containers.iter().all(runs)
-    }
-}
-
-/// The engine gives an address to another container only after this process has ended.
-fn runs((_, pid): &(IpAddr, u64)) -> bool {
+/// The engine gives a container's address to another only after this process has ended.
+pub fn is_running(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
 
+type ByService = BTreeMap<String, Vec<Target>>;
+
+/// The targets of all services, as the latest search has found them.
+pub struct Found(watch::Receiver<ByService>);
+
+impl Found {
+    pub fn of(&self, service_id: &str) -> Targets {
+        Targets { found: self.0.clone(), service_id: service_id.to_owned() }
+    }
+}
+
+/// The targets of one service.
+#[derive(Clone)]
+pub struct Targets {
+    found: watch::Receiver<ByService>,
+    service_id: String,
+}
+
 impl Targets {
-    pub fn new(engine: Engine, service_id: &str) -> Targets {
-        Targets { engine, service_id: service_id.to_owned(), found: Mutex::new(None) }
+    pub fn current(&self) -> Vec<Target> {
+        let found = self.found.borrow().get(&self.service_id).cloned().unwrap_or_default();
+        found.into_iter().filter(|target| is_running(target.pid)).collect()
     }
 
-    /// Returns the addresses of the service's running containers, beginning at a random one.
-    pub async fn addresses(&self) -> Vec<IpAddr> {
-        let mut found = self.found.lock().await;
-        if !found.as_ref().is_some_and(Found::is_current) {
-            let known = found.take().map(|known| known.containers).unwrap_or_default();
-            // While the engine does not answer, the containers that are known keep running.
-            let searched = timeout(SEARCH_TIMEOUT, self.search()).await.ok().and_then(Result::ok);
-            let containers = searched.unwrap_or_else(|| known.into_iter().filter(runs).collect());
-            *found = Some(Found { at: Instant::now(), containers });
-        }
-
-        let containers = found.iter().flat_map(|found| &found.containers);
-        let mut addresses = Vec::from_iter(containers.map(|(address, _)| *address));
+    /// Returns the addresses, beginning at a random one.
+    pub fn addresses(&self) -> Vec<Ipv4Addr> {
+        let mut addresses = Vec::from_iter(self.current().iter().map(|target| target.address));
         let first = rand::random_range(0..addresses.len().max(1));
         addresses.rotate_left(first);
         addresses
     }
+}
 
-    async fn search(&self) -> Result<Vec<(IpAddr, u64)>, ApiError> {
-        // A request would start an engine that the operator has stopped.
-        if unit::is_stopped(self.engine.socket()).await {
-            return Ok(Vec::new());
+/// Follows the containers of the services that have ports.
+pub struct Search {
+    engine: Engine,
+    services: BTreeSet<String>,
+    found: watch::Sender<ByService>,
+    events: Option<BoxStream<'static, ()>>,
+    due_at: Instant,
+}
+
+impl Search {
+    pub fn new(engine: Engine) -> Search {
+        let found = watch::Sender::default();
+        Search { engine, services: BTreeSet::new(), found, events: None, due_at: Instant::now() }
+    }
+
+    pub fn found(&self) -> Found {
+        Found(self.found.subscribe())
+    }
+
+    /// Waits until the engine has had an event. Safe to drop.
+    pub async fn changed(&mut self) {
+        let Some(events) = &mut self.events else { return pending().await };
+        if events.next().await.is_none() {
+            self.events = None;
         }
-        let label = format!("com.docker.swarm.service.id={}", self.service_id);
-        let filters = encoded(&json!({ "label": [label] }).to_string());
+        self.due_at = Instant::now();
+    }
+
+    /// Searches if that is due, and returns whether it has succeeded. While the engine does not
+    /// answer, the containers that are known keep running.
+    pub async fn update(&mut self, ports: &LocalPorts) -> bool {
+        let services = BTreeSet::from_iter(ports.ports.iter().map(|port| port.service_id.clone()));
+        let is_due = services != self.services || self.due_at <= Instant::now();
+        self.services = services;
+        if self.services.is_empty() {
+            self.events = None;
+        }
+        if !is_due || self.services.is_empty() {
+            return false;
+        }
+        let found = timeout(SEARCH_TIMEOUT, self.search()).await.ok().and_then(Result::ok);
+        self.due_at = Instant::now() + if found.is_some() { SEARCH_INTERVAL } else { RETRY_DELAY };
+        found.map(|found| self.found.send_replace(found)).is_some()
+    }
+
+    async fn search(&mut self) -> anyhow::Result<ByService> {
+        // A request would start an engine that the operator has stopped.
+        anyhow::ensure!(!unit::is_stopped(self.engine.socket()).await, "the engine is stopped");
+        if self.events.is_none() {
+            let events = pace::events(&self.engine, &EVENTS).await?;
+            self.events = Some(events.ready_chunks(EVENTS_AT_ONCE).map(drop).boxed());
+        }
+        let filters = encoded(&json!({ "label": [SERVICE_LABEL] }).to_string());
         let listed = self.engine.ask(get(&format!("/containers/json?filters={filters}"))).await?;
         let bridge = self.engine.ask(get("/networks/docker_gwbridge")).await?;
 
-        let mut containers = Vec::new();
-        for id in listed.as_array().into_iter().flatten().filter_map(|it| it["Id"].as_str()) {
-            let address = bridge["Containers"][id]["IPv4Address"].as_str();
-            let Some(address) = address.and_then(|it| it.split('/').next()?.parse().ok()) else {
-                continue;
-            };
-            let container = self.engine.ask(get(&format!("/containers/{id}/json"))).await?;
-            let pid = container["State"]["Pid"].as_u64().filter(|pid| *pid != 0);
-            containers.extend(pid.map(|pid| (address, pid)));
+        let mut found = ByService::new();
+        for service_id in &self.services {
+            let mut targets = Vec::new();
+            for (id, address) in candidates(service_id, &listed, &bridge) {
+                let container = self.engine.ask(get(&format!("/containers/{id}/json"))).await?;
+                let pid = container["State"]["Pid"].as_u64().and_then(|it| u32::try_from(it).ok());
+                let Some(pid) = pid.filter(|pid| *pid != 0) else { continue };
+                let link = spawn_blocking(move || Link::of(pid, address)).await??;
+                targets.extend(link.map(|link| Target { address, pid, link }));
+            }
+            targets.sort_by_key(|target| target.address);
+            found.insert(service_id.clone(), targets);
         }
-        Ok(containers)
+        Ok(found)
     }
+}
+
+/// Returns the ID and the address of each container of a service on the gateway bridge. One whose
+/// health check has not passed counts only if there is no other.
+pub fn candidates<'l>(
+    service_id: &str,
+    listed: &'l Value,
+    bridge: &Value,
+) -> Vec<(&'l str, Ipv4Addr)> {
+    let all = listed.as_array().into_iter().flatten();
+    let own = all.filter(|it| it["Labels"][SERVICE_LABEL] == service_id).filter_map(|container| {
+        let id = container["Id"].as_str()?;
+        let address = bridge["Containers"][id]["IPv4Address"].as_str()?.split('/').next()?;
+        let status = container["Status"].as_str().unwrap_or_default();
+        let is_ready = !status.contains("health: starting") && !status.contains("unhealthy");
+        Some((is_ready, (id, address.parse().ok()?)))
+    });
+    let (ready, others): (Vec<_>, Vec<_>) = own.partition(|(is_ready, _)| *is_ready);
+    let chosen = if ready.is_empty() { others } else { ready };
+    chosen.into_iter().map(|(_, candidate)| candidate).collect()
 }

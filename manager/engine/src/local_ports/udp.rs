@@ -1,10 +1,10 @@
-//! Passes the datagrams of a UDP port on to a task. Each client gets a socket of its own, by which
-//! the replies find their way back.
+//! Relays the datagrams of a UDP port that the kernel has not forwarded. Each client gets a socket
+//! of its own, by which the replies find their way back.
 
 use std::{
     collections::HashMap,
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -26,7 +26,7 @@ const SESSIONS_MAX: usize = 1_024;
 
 struct Session {
     socket: Arc<UdpSocket>,
-    target: IpAddr,
+    target: Ipv4Addr,
     used_at: Instant,
     replies: AbortHandle,
 }
@@ -38,7 +38,7 @@ impl Drop for Session {
 }
 
 /// Never returns. Dropping it closes the port. Datagrams that cannot be passed on are dropped.
-pub async fn serve(listener: UdpSocket, targets: Arc<Targets>, port: u16) {
+pub async fn serve(listener: UdpSocket, targets: Targets, port: u16) {
     let (listener, mut datagram) = (Arc::new(listener), vec![0; DATAGRAM_BYTES_MAX]);
     let (mut sessions, mut tasks) = (HashMap::<SocketAddr, Session>::new(), JoinSet::new());
     loop {
@@ -51,7 +51,7 @@ pub async fn serve(listener: UdpSocket, targets: Arc<Targets>, port: u16) {
             else => continue,
         };
 
-        let addresses = targets.addresses().await;
+        let addresses = targets.addresses();
         if !sessions.get(&client).is_some_and(|session| addresses.contains(&session.target)) {
             let Some(&target) = addresses.first() else { continue };
             let Ok(socket) = connect(target, port).await else { continue };
@@ -69,7 +69,7 @@ pub async fn serve(listener: UdpSocket, targets: Arc<Targets>, port: u16) {
     }
 }
 
-async fn connect(target: IpAddr, port: u16) -> io::Result<Arc<UdpSocket>> {
+async fn connect(target: Ipv4Addr, port: u16) -> io::Result<Arc<UdpSocket>> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
     socket.connect((target, port)).await?;
     Ok(Arc::new(socket))

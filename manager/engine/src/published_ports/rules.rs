@@ -36,8 +36,7 @@ pub struct Connection<'a> {
 
 impl Rules {
     /// Reads the rules with `iptables-save`, and blocks meanwhile. Returns `None` if the program is
-    /// missing, or may not show all rules. The legacy backend needs `CAP_NET_RAW`, which the
-    /// systemd unit does not allow.
+    /// missing, or may not show all rules.
     pub fn read() -> Option<Rules> {
         let output = Command::new("iptables-save").output().ok()?;
         let text = String::from_utf8_lossy(&output.stdout);

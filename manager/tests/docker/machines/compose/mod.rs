@@ -14,6 +14,7 @@ mod image;
 mod ipvs;
 mod later;
 mod local_ports;
+mod local_ports_in_kernel;
 mod migration;
 mod pipeline;
 mod ports;

@@ -77,6 +77,7 @@ pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
     // A completed job keeps its old credentials.
     take_credentials(&mut wanted);
     keep_what_files_lack(&mut wanted, &own);
+    skep_objects::project_networks::keep_own(&mut wanted, &own);
     let is_scaled = matches!(own.mode, Some(Mode::Replicated(scaled)) if scaled.replicas > 0);
     own.task == wanted.task && (own.mode == wanted.mode || is_scaled)
 }

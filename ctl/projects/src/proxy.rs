@@ -92,7 +92,7 @@ struct ProxyOptions {
     /// On machines with IPv6, add a bridge that keeps the address of such visitors [default: true]
     #[arg(long, help_heading = "Proxy", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv6_bridge: Option<bool>,
-    /// Number of projects whose sites it can serve; each gets a network of its own [default: 16]
+    /// Number of networks for projects to create at once; more are added when needed [default: 3]
     #[arg(long, help_heading = "Proxy", value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(proxy::PROJECTS_MAX)))]
     projects: Option<u32>,
     /// Deploy new images of Traefik's tag within 2 hours after these times; true is '0 4 * * *'
@@ -157,13 +157,6 @@ impl Enable {
             None => check_ports(&connection).await?,
         }
         let deployed = current.as_ref().and_then(|current| proxy::projects(current.spec.as_ref()?));
-        if let Some(count) =
-            deployed.filter(|count| self.stack.projects.is_some_and(|it| it < *count))
-        {
-            return Err(Failure::Invalid(format!(
-                "a project may be on any of the proxy's {count} networks, so --projects cannot be lower"
-            )));
-        }
         if !self.account.is_given() {
             warn_without_account(&connection).await?;
         } else if !is_dry_run {

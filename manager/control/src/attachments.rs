@@ -13,16 +13,14 @@ use rand::Rng;
 use skep_dispatcher::calling_node;
 use skep_objects::{
     quote::shown,
-    task::{CREATED, has_ended, is_attachment},
+    task::{attachment, has_ended, is_attachment},
 };
 use skep_proto::{
     ids::{Id, NodeId, TaskId},
     reason::{self, Reason},
     swarmkit::{
-        Annotations, AttachNetworkRequest, AttachNetworkResponse, DetachNetworkRequest,
-        DetachNetworkResponse, Network, NetworkAttachmentConfig, NetworkAttachmentSpec, Node, Task,
-        TaskSpec, TaskState, TaskStatus, resource_allocator_server::ResourceAllocator,
-        task_spec::Runtime,
+        AttachNetworkRequest, AttachNetworkResponse, DetachNetworkRequest, DetachNetworkResponse,
+        Network, NetworkAttachmentConfig, Node, Task, resource_allocator_server::ResourceAllocator,
     },
 };
 use skep_store::{By, Store, StoreError, Tables, Tx, UpdateError};
@@ -105,7 +103,7 @@ impl ResourceAllocator for AttachmentService {
             }
 
             let config = NetworkAttachmentConfig { target: network, ..config };
-            let task = attachment(id, node, config, container_id, tx.now());
+            let task = attachment(id.to_string(), node.to_string(), config, container_id, tx.now());
             tx.create(task).map_err(refused)
         })
         .await?;
@@ -168,36 +166,6 @@ fn make_room(tx: &mut Tx, node: NodeId) -> Result<bool, Status> {
         }
     }
     Ok(live < ATTACHMENTS_PER_NODE_MAX)
-}
-
-fn attachment(
-    id: Id,
-    node: NodeId,
-    config: NetworkAttachmentConfig,
-    container_id: String,
-    now: skep_proto::prost_types::Timestamp,
-) -> Task {
-    let networks = vec![NetworkAttachmentConfig {
-        target: config.target,
-        addresses: config.addresses,
-        ..Default::default()
-    }];
-    let runtime = Some(Runtime::Attachment(NetworkAttachmentSpec { container_id }));
-    Task {
-        id: id.to_string(),
-        node_id: node.to_string(),
-        spec: Some(TaskSpec { runtime, networks, ..Default::default() }.into()),
-        status: Some(TaskStatus {
-            state: TaskState::New.into(),
-            timestamp: Some(now),
-            message: CREATED.to_owned(),
-            ..Default::default()
-        }),
-        desired_state: TaskState::Running.into(),
-        annotations: Some(Annotations::default()),
-        service_annotations: Some(Annotations::default()),
-        ..Default::default()
-    }
 }
 
 /// Returns the text for a message, quoted and escaped if it is not printable.

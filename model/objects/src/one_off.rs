@@ -97,8 +97,12 @@ pub fn run(service: &ServiceSpec, key: &str, options: &OneOffOptions) -> Service
 fn job_labels(service: &ServiceSpec, purpose: Purpose, slot: u64) -> Vec<(String, String)> {
     let kept = KEPT_LABELS.map(|label| (label, labels::text(service, label).map(str::to_owned)));
     let has_slots = matches!(service.mode, Some(Mode::Replicated(_) | Mode::ReplicatedJob(_)));
+    // A step can be the first task on its network.
+    let reserved =
+        labels::text(service, labels::RESERVED_ADDRESSES).filter(|_| purpose == Purpose::Step);
     let added = [
         (if purpose == Purpose::Step { PRE_START } else { RUN }, Some(spec_name(service).into())),
+        (labels::RESERVED_ADDRESSES, reserved.map(str::to_owned)),
         (DATA_SLOT, has_slots.then(|| slot.to_string())),
         (labels::STICKY, sticky::label(service).filter(|_| has_slots).map(|is| is.to_string())),
     ];

@@ -16,7 +16,7 @@ use crate::{labels, traefik_options::TraefikOptions};
 pub const STACK: &str = "skep-proxy";
 /// The name of its service.
 pub const SERVICE: &str = "skep-proxy_traefik";
-/// The label of that service with the number of its networks for projects.
+/// The label of that service with the number of networks for projects that its spec names.
 pub const PROJECTS_LABEL: &str = "org.skep.project-networks";
 /// The most networks for projects. Each makes the start of a proxy a little slower.
 pub const PROJECTS_MAX: u32 = 256;
@@ -35,7 +35,8 @@ const TRUSTED: [&str; 2] = [
 ];
 /// Traefik has one limit for a whole request, and none for a pause within it.
 const DEFAULT_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
-const DEFAULT_PROJECTS: u32 = 16;
+/// One for the first project, and two spare ones.
+const DEFAULT_PROJECTS: u32 = 3;
 /// By default, Docker's bridges have the gateways 172.17.0.1 to 172.31.0.1.
 const DOCKER_BRIDGES: RangeInclusive<u8> = 17..=31;
 
@@ -50,7 +51,7 @@ pub struct ProxySettings {
     pub upload_timeout: Duration,
     /// The value of [`BRIDGE_LABEL`].
     pub has_ipv6_bridge: bool,
-    /// The number of networks for projects; see [`crate::project_networks`].
+    /// The least number of networks for projects; see [`crate::project_networks`].
     pub projects: u32,
 }
 
@@ -133,6 +134,17 @@ pub fn improvements(spec: &ServiceSpec) -> Vec<&'static str> {
 /// Returns the number of networks for projects that a proxy was deployed with.
 pub fn projects(spec: &ServiceSpec) -> Option<u32> {
     labels::text(spec, PROJECTS_LABEL)?.parse().ok()
+}
+
+/// Says how a proxy with `count` networks for projects gets a free one. The leader adds them by
+/// itself, unless a node of the proxy or the leader has an earlier release.
+pub fn advice_for_network(count: u32) -> String {
+    let command = match count {
+        0 => "'skep proxy enable'".to_owned(),
+        PROJECTS_MAX.. => return format!("it serves {PROJECTS_MAX} projects at most; remove one"),
+        _ => format!("'skep proxy enable --projects {}'", PROJECTS_MAX.min(2 * count)),
+    };
+    format!("an administrator runs {command}, which restarts it")
 }
 
 /// Whether a network with this name is the proxy's shared one, or one for a project.

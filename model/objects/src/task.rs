@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use skep_proto::{
     ids::TaskId,
-    swarmkit::{Node, Task, TaskState, TaskStatus, task_spec::Runtime, task_status::RuntimeStatus},
+    prost_types::Timestamp,
+    swarmkit::{
+        Annotations, NetworkAttachmentConfig, NetworkAttachmentSpec, Node, Task, TaskSpec,
+        TaskState, TaskStatus, task_spec::Runtime, task_status::RuntimeStatus,
+    },
 };
 use skep_store::Tables;
 
@@ -121,6 +125,37 @@ pub fn ended_by_itself(task: &Task) -> bool {
 pub fn is_attachment(task: &Task) -> bool {
     let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
     matches!(runtime, Some(Runtime::Attachment(_)))
+}
+
+/// Builds a new task that gives one container of a node an address in a network.
+pub fn attachment(
+    id: String,
+    node_id: String,
+    config: NetworkAttachmentConfig,
+    container_id: String,
+    now: Timestamp,
+) -> Task {
+    let networks = vec![NetworkAttachmentConfig {
+        target: config.target,
+        addresses: config.addresses,
+        ..Default::default()
+    }];
+    let runtime = Some(Runtime::Attachment(NetworkAttachmentSpec { container_id }));
+    Task {
+        id,
+        node_id,
+        spec: Some(TaskSpec { runtime, networks, ..Default::default() }.into()),
+        status: Some(TaskStatus {
+            state: TaskState::New.into(),
+            timestamp: Some(now),
+            message: CREATED.to_owned(),
+            ..Default::default()
+        }),
+        desired_state: TaskState::Running.into(),
+        annotations: Some(Annotations::default()),
+        service_annotations: Some(Annotations::default()),
+        ..Default::default()
+    }
 }
 
 /// Parses the task's ID. Every stored task has a valid one.

@@ -132,7 +132,7 @@ impl Write {
 }
 
 /// Names are unique, so an ID can be derived from one without a random source.
-fn id_for(name: &str) -> String {
+pub(crate) fn id_for(name: &str) -> String {
     base36(&digest(&SHA256, name.as_bytes()).as_ref()[..20]).chars().take(ID_LEN).collect()
 }
 

@@ -62,7 +62,7 @@ pub fn plan_images(
     releases.resolve(swarm, &mut deployment, &mut content.services)?;
     let steps = Steps::new(tables, stack, false, Some(now));
     deployment.credentials =
-        plan_services(swarm, steps, &mut content.services, &mut DeploymentPlan::default());
+        plan_services(swarm, steps, &mut content.services, &mut DeploymentPlan::default())?;
     releases.carry_over(swarm, &mut deployment, &mut content);
 
     let options =

@@ -37,6 +37,7 @@ use skep_proto::{
     swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
 use skep_records::ReadResult as _;
+use skep_records::proxy_networks;
 use skep_store::Tables;
 
 use self::{
@@ -251,7 +252,7 @@ fn plan_as(
         changes.warnings.push(steps::NOT_IN_ROLLBACKS.to_owned());
     }
     let steps = Steps::new(tables, &stack, changes.rollback_to != 0, Some(now));
-    let credentials = plan_services(swarm, steps, &mut content.services, &mut changes);
+    let credentials = plan_services(swarm, steps, &mut content.services, &mut changes)?;
     restarts::predict(swarm, &deployment, &content.services, &mut changes.services)?;
     replacements::mark_services(swarm, &content.services, &mut changes);
     changes.older_images = releases.older_images(swarm, &content.services);
@@ -361,7 +362,7 @@ fn plan_services(
     steps: Steps,
     services: &mut [StackService],
     changes: &mut DeploymentPlan,
-) -> Vec<RegistryCredentials> {
+) -> Result<Vec<RegistryCredentials>, Refused> {
     let with_steps = steps::services_with_steps(swarm, services);
     let mut credentials: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     let kind = spec_change(changes);
@@ -370,11 +371,21 @@ fn plan_services(
         let live = swarm.service(name(Some(spec))).map(|live| &**live);
         if kind == SpecChange::Revert {
             protection::keep(swarm.tables, spec);
+            if let Some(live) = live {
+                project_networks::keep_own(spec, &written_spec(swarm.tables, live));
+            }
         }
         // The plan must show what the leader will store.
         let current = live.and_then(|live| live.spec.as_ref());
         *spec = current.map_or_else(|| first_spec(spec), |it| stored_spec(it, spec, kind));
-        project_networks::join(swarm.tables, current, spec, skep_objects::names::network);
+        if let Some(current) = current {
+            proxy_networks::keep_off_shared(swarm.tables, current, spec);
+        }
+        // A rollback is not refused for a site that was unreachable at that time too.
+        let joined = proxy_networks::join(swarm.tables, spec, skep_objects::names::network);
+        if let (Err(why), SpecChange::Update) = (joined, kind) {
+            return Err(Refused(why.to_string()));
+        }
         // Other updates leave such a port open, if it is open already.
         if kind == SpecChange::Update {
             https_route::close_ports(None, spec);
@@ -404,7 +415,7 @@ fn plan_services(
         changes.services.push(change);
     }
     let entry = |(registry_auth, services)| RegistryCredentials { registry_auth, services };
-    credentials.into_iter().map(entry).collect()
+    Ok(credentials.into_iter().map(entry).collect())
 }
 
 /// Lists what is removed when the first deployment of the history succeeds.

@@ -16,6 +16,7 @@ use skep_proto::{
     skep::{ChangeAction, NetworkChange},
     swarmkit::{Network, NetworkSpec, Node, Service, ServiceSpec, Task},
 };
+use skep_records::machine_routes;
 use skep_store::{By, Tables};
 
 use crate::{
@@ -78,6 +79,7 @@ pub fn changes(
                     name(written)
                 )));
             }
+            Some((live, _)) if is_due_for_proxy(tables, scope, live) => ChangeAction::Replace,
             Some((_, old)) if without_stack(old) == without_stack(&spec) => continue,
             Some((live, old)) => decide(tables, scope, live, old, written, &spec)?,
         };
@@ -112,6 +114,14 @@ fn with_encryption(
         encryption::encrypt(&mut spec);
     }
     spec
+}
+
+/// Returns whether a deployment of the proxy replaces this network for its subnet, which hides a
+/// route of a machine. Other stacks have `down` for that, but the proxy would lose its options.
+fn is_due_for_proxy(tables: &Tables, scope: &Scope<'_>, live: &Network) -> bool {
+    scope.stack == proxy::STACK
+        && machine_routes::hides_route(tables, live)
+        && obstacle(tables, scope, live).is_none()
 }
 
 /// Decides whether a network that differs is replaced. Refuses a file whose restriction would have

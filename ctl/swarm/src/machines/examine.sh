@@ -23,6 +23,7 @@ if has docker || has dockerd; then
 fi
 # Not every machine has `ss`. The state 0A is LISTEN, and ports are hexadecimal.
 grep -hs ' 0A ' /proc/net/tcp /proc/net/tcp6 | while read -r _ address _; do echo "listening=$((0x${address##*:}))"; done
+ip -oneline route show table all 2> /dev/null | sed 's/^/route=/'
 
 if [ -n "$1" ]; then
   if sums=$(curl --fail --silent --show-error --location --proto =https --max-time 60 --url "$1/SHA256SUMS" 2>&1); then

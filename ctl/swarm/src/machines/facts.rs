@@ -19,6 +19,8 @@ pub struct Facts {
     pub docker: Option<Docker>,
     /// The TCP ports on which programs listen.
     pub listening: Vec<u16>,
+    /// The lines of `ip route`, of all tables.
+    pub routes: Vec<String>,
     /// The list of checksums at the address of the release.
     pub sums: String,
     pub download_error: String,
@@ -52,6 +54,7 @@ impl Facts {
                 "takes_archive" => facts.takes_archive = true,
                 "docker" => facts.docker = Some(Docker::parse(&value)),
                 "listening" => facts.listening.extend(value.parse::<u16>()),
+                "route" => facts.routes.push(value),
                 "sum" => facts.sums += &format!("{value}\n"),
                 "download_error" => facts.download_error = value,
                 "time" => facts.time = value.parse().unwrap_or_default(),

@@ -12,11 +12,6 @@ use zeroize::Zeroizing;
 use super::{Availability, membership, unlock_key};
 use crate::machines::InitOverSsh;
 
-/// Engines leave room for an IPv4 header around overlay packets. That of IPv6 is 20 bytes longer.
-const IPV6_MTU: &str = "between IPv6 addresses, overlay networks lose large packets unless their \
-    MTU is 20 bytes below that of the link; before you deploy, follow docs/guides/networks.md with that \
-    number, which is 1480 on Ethernet";
-
 /// Initialize a swarm
 ///
 /// With an ssh:// address, first examines that machine and installs Skep there. It then becomes the
@@ -50,7 +45,8 @@ pub struct Init {
     /// UDP port of VXLAN traffic between nodes [default: 4789]
     #[arg(long, help_heading = "Networks", value_name = "PORT")]
     data_path_port: Option<u32>,
-    /// Address pools for the subnets of networks
+    /// Address pools for the subnets of networks [default: 10.0.0.0/8, or another if the machine
+    /// has a route to all of that]
     #[arg(long, help_heading = "Networks", value_name = "CIDR", value_delimiter = ',', value_parser = trimmed)]
     default_addr_pool: Vec<String>,
     /// Mask length of subnets from the pools [default: 24]
@@ -158,10 +154,6 @@ impl Init {
         let status = connection.status().await?;
         membership::warn_about_engine(&status);
         membership::warn_about_addresses(&status, has_data_path_addr);
-        let is_ipv6 = status.advertise_addr.starts_with('[');
-        if is_ipv6 && !has_data_path_addr && !status.engine_socket.is_empty() {
-            eprintln!("Warning: {IPV6_MTU}");
-        }
         Ok((reply, status))
     }
 }

@@ -57,7 +57,7 @@ pub fn get(
         has_holders: skep_objects::node::stock_manager(tables).is_none(),
         newest_engine: versions.max().unwrap_or(0),
         ipvs: Some(skep_objects::ipvs::support(tables)),
-        project_network: skep_objects::project_networks::of_stack(tables, stack),
+        project_network: skep_records::proxy_networks::of_stack(tables, stack),
         has_plain_workers: workers().any(|node| pairing::label(node, DAEMON_LABEL).is_none()),
     })
 }

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use skep_objects::{containers::reporter, node::is_lost};
+use skep_objects::{containers::reporter, node::is_lost, task::is_attachment};
 use skep_proto::skep::{AcmeAccount, DashboardRoute, DnsChallenge, SiteCertificate};
 use skep_records::Typed as _;
 use skep_store::{Event, Watcher};
 use tokio::time::{Instant, sleep};
 
-use crate::sites::is_relevant;
+use crate::{networks::is_on_project_network, sites::is_relevant};
 
 /// The changes within this time are handled together.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
@@ -19,9 +19,10 @@ pub async fn next(mut watcher: Watcher, service_ids: &BTreeSet<String>) {
         Event::Service(change) => {
             change.old.iter().chain(&change.new).any(|service| is_relevant(service))
         }
-        Event::Task(change) => {
-            change.object().is_some_and(|task| service_ids.contains(&task.service_id))
-        }
+        Event::Task(change) => change.object().is_some_and(|task| {
+            service_ids.contains(&task.service_id)
+                || is_attachment(task) && is_on_project_network(task)
+        }),
         Event::Resource(change) => change.object().is_some_and(|resource| {
             [AcmeAccount::KIND, DashboardRoute::KIND, DnsChallenge::KIND, SiteCertificate::KIND]
                 .contains(&&*resource.kind)

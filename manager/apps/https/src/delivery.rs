@@ -15,7 +15,7 @@ use skep_objects::{
     names::hostname,
 };
 use skep_proto::{
-    skep::{ProxyCommand, SiteChecks},
+    skep::{LateNetwork, ProxyCommand, SiteChecks},
     swarmkit::{Node, PortConfig},
 };
 use skep_records::ReadError;
@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 
 use crate::{
     Https, changes,
+    networks::late_networks,
     proxies::{Challenges, Delivered, Proxies},
     reservations::{Reservations, Routed},
     sites::Sites,
@@ -70,6 +71,7 @@ struct Plan {
 struct ProxyNode {
     hostname: String,
     container_ids: Vec<String>,
+    late_networks: Vec<LateNetwork>,
     /// The container through which the node checks the sites, and its port.
     checked: Option<(String, PortConfig)>,
 }
@@ -176,9 +178,10 @@ fn plan(tables: &Tables, now: i64) -> Plan {
         let Some(node) = tables.get_text::<Node>(&task.node_id) else { continue };
         let entry = nodes.entry(reporter(node).to_owned()).or_default();
         entry.hostname = hostname(node).to_owned();
-        entry
-            .container_ids
-            .extend(container_id(task).filter(|_| is_running(task)).map(str::to_owned));
+        if let Some(id) = container_id(task).filter(|_| is_running(task)) {
+            entry.container_ids.push(id.to_owned());
+            entry.late_networks.extend(late_networks(tables, task, id));
+        }
         if entry.checked.is_none() {
             entry.checked = container_id(task).map(str::to_owned).zip(sites.checked_port(task));
         }
@@ -306,5 +309,6 @@ fn command(plan: &Plan, id: &str, challenges: &Challenges) -> Result<Option<Prox
         checked_container_id,
         checked_port: port.target_port,
         checked_published_port: port.published_port,
+        late_networks: node.late_networks.clone(),
     }))
 }

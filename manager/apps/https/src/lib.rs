@@ -22,6 +22,7 @@ mod dns;
 mod error;
 mod job;
 pub mod listing;
+pub mod networks;
 mod obstacles;
 mod order;
 mod pem;

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use skep_objects::{
     containers::{is_running, tasks_of},
     node::has_no_engine,
+    project_networks::has_proxy_task,
     readiness::{self, AWAITS_PORT_LABEL, awaited_port, is_ready},
     service::update_config,
     task::{id, is_on_lost_node, is_wanted},
@@ -176,16 +177,12 @@ async fn accepts(
 
 /// Returns a real proxy task that shares a network with the task.
 fn proxy_for<'t>(sites: &Sites<'t>, task: &Task) -> Option<&'t Task> {
-    let networks = |task: &Task| {
-        let all = task.networks.iter().filter_map(|attachment| attachment.network.as_ref());
-        Vec::from_iter(all.map(|network| network.id.clone()))
-    };
-    let of_task = networks(task);
+    let networks = || task.networks.iter().filter_map(|attachment| attachment.network.as_ref());
     sites.proxy_tasks().find(|proxy| {
         let node = sites.tables.get_text::<Node>(&proxy.node_id);
         is_running(proxy)
             && node.is_some_and(|node| !has_no_engine(node.description.as_ref()))
-            && networks(proxy).iter().any(|id| of_task.contains(id))
+            && networks().any(|network| has_proxy_task(sites.tables, network, proxy))
     })
 }
 

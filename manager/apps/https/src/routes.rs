@@ -11,6 +11,7 @@ use skep_objects::{
     https::{self, Site},
     https_route::{self, Claim, Redirect, RouteOptions},
     labels::InvalidLabel,
+    project_networks,
     readiness::is_ready,
     service::networks,
     settings::ServiceSettings,
@@ -18,7 +19,7 @@ use skep_objects::{
 };
 use skep_proto::{
     leaving::is_leaving,
-    swarmkit::{ContainerSpec, Service, ServiceSpec, Task},
+    swarmkit::{ContainerSpec, Network, Service, ServiceSpec, Task},
 };
 
 use crate::sites::{Sites, container};
@@ -164,10 +165,14 @@ impl<'t> Sites<'t> {
     }
 
     pub fn proxies_on(&self, network_id: &str) -> usize {
+        let network = self.tables.get_text::<Network>(network_id);
+        let is_for_project =
+            network.is_some_and(|it| project_networks::is_name(skep_objects::names::network(it)));
         self.proxies
             .iter()
             .filter(|proxy| {
                 networks(proxy).iter().any(|attachment| attachment.target == network_id)
+                    || is_for_project && skep_records::proxy_networks::has_pool(proxy)
             })
             .count()
     }

@@ -1,10 +1,14 @@
-//! The addresses with which an engine has entered its swarm. Its API does not show them.
+//! The addresses with which an engine has entered its swarm, and the routes of its machine. Its API
+//! does not show them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Deserialize;
+use skep_host::spawn_blocking;
 use skep_node::engine::EngineAddresses;
 use skep_objects::encryption::is_public;
+use skep_proto::skep::MachineRoutes;
+use tracing::debug;
 
 use super::step::EngineInfo;
 
@@ -39,4 +43,14 @@ pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
 pub async fn notable_data_path(engine: &EngineInfo) -> Option<String> {
     let EngineAddresses { advertise_ip, data_path_ip, .. } = read(engine).await?;
     data_path_ip.filter(|ip| is_public(*ip) || Some(*ip) != advertise_ip).map(|ip| ip.to_string())
+}
+
+/// Reads the routes of this machine, and the MTU of the engine's overlay traffic.
+pub async fn routes(engine: &EngineInfo) -> Option<MachineRoutes> {
+    let data_path = read(engine).await?.data_path_ip;
+    let mut numbers = engine.server_version.split('.').map(|part| part.parse().unwrap_or(0));
+    let has_room_for_ipv6 = (numbers.next(), numbers.next()) >= (Some(29), Some(10_u32));
+    let read = spawn_blocking(move || skep_node::routes::read(data_path, has_room_for_ipv6));
+    let routes = read.await.ok()?.inspect_err(|error| debug!(%error, "cannot read the routes"));
+    Some(MachineRoutes { node_id: engine.swarm.node_id.clone(), ..routes.ok()? })
 }

@@ -1,6 +1,7 @@
 //! One pass: compares the engine with the daemon, and takes the next step.
 
 use std::{
+    mem,
     sync::{Arc, Once},
     time::Duration,
 };
@@ -40,12 +41,8 @@ struct Membership {
     /// Whether the engine joined as paused only until it is paired.
     needs_activation: bool,
     is_paired: bool,
-    /// Whether the last pairing request reported that the engine does not limit its logs.
-    has_unlimited_logs: bool,
-    /// Whether the last pairing request reported that the machine lacks IPVS.
-    lacks_ipvs: bool,
-    /// The holder's folder in the last pairing request.
-    holder_folder: String,
+    /// The last pairing request, without its proof and `is_new`.
+    request: PairRequest,
 }
 
 /// Makes the engine follow the daemon.
@@ -210,30 +207,23 @@ impl Follower {
     async fn pair(&mut self, info: &EngineInfo) -> Result<(), Problem> {
         let Some(node) = self.node() else { return Ok(()) };
         let (membership, id) = (&mut self.membership, &info.swarm.node_id);
-        let is_same_engine = membership.engine_id.replace(id.clone()).as_ref() == Some(id);
-        let api_socket = pair::socket_for_tasks(&self.config).await.unwrap_or_default();
+        membership.engine_id = Some(id.clone());
         let has_unlimited_logs = pair::has_unlimited_logs(info, &mut self.dockerd).await;
         self.ipvs.update(self.dockerd).await;
-        let lacks_ipvs = self.ipvs.is_missing();
         let holder = pair::holder_for_tasks(&self.config, &self.daemon.config().state_dir).await;
-        let holder_folder = holder.unwrap_or_default();
-        let is_same_request = is_same_engine
-            && membership.holder_folder == holder_folder
-            && membership.has_unlimited_logs == has_unlimited_logs
-            && membership.lacks_ipvs == lacks_ipvs;
-        (membership.has_unlimited_logs, membership.lacks_ipvs) = (has_unlimited_logs, lacks_ipvs);
-        membership.holder_folder.clone_from(&holder_folder);
-
         let mut request = PairRequest {
             engine_node_id: id.clone(),
-            api_socket,
-            holder_folder,
-            is_new: membership.is_new,
+            api_socket: pair::socket_for_tasks(&self.config).await.unwrap_or_default(),
+            holder_folder: holder.unwrap_or_default(),
             has_unlimited_logs,
-            lacks_ipvs,
+            lacks_ipvs: self.ipvs.is_missing(),
             data_path_ip: addresses::notable_data_path(info).await.unwrap_or_default(),
+            routes: addresses::routes(info).await,
             ..Default::default()
         };
+        let is_same_request = mem::replace(&mut membership.request, request.clone()) == request;
+        request.is_new = membership.is_new;
+
         // A worker cannot read the store, so it relies on the leader's answer.
         membership.is_paired =
             pair::is_current(&node, &request).unwrap_or(membership.is_paired && is_same_request);

@@ -13,6 +13,7 @@ use skep_proto::{
     skep::{PairRequest, pairing_client::PairingClient},
     swarmkit,
 };
+use skep_records::machine_routes;
 use tokio::{
     fs,
     net::UnixStream,
@@ -75,6 +76,8 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
             && skep_objects::ipvs::is_missing_on(engine) == request.lacks_ipvs
             && label(engine, skep_proto::pairing::DATA_PATH_LABEL).unwrap_or("")
                 == request.data_path_ip
+            && (request.routes.is_none()
+                || machine_routes::get(&view, &engine.id) == request.routes)
     }))
 }
 

@@ -11,6 +11,7 @@ use skep_proto::skep::{DaemonState, GetStatusResponse};
 pub struct EngineInfo {
     pub swarm: EngineSwarm,
     pub docker_root_dir: PathBuf,
+    pub server_version: String,
     pub logging_driver: String,
     pub live_restore_enabled: bool,
     pub containers_running: u64,

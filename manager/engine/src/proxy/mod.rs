@@ -4,6 +4,7 @@ mod bridge;
 mod challenges;
 mod file;
 mod host_ipv6;
+mod late_networks;
 mod site_checks;
 #[cfg(test)]
 mod tests;
@@ -20,8 +21,14 @@ use serde_json::Value;
 use skep_client::containers::FrameReceiver;
 use skep_engine_api::server::engine::{Engine, get};
 use skep_host::spawn_blocking;
-use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
-use skep_proto::skep::{NodeReport, ProxyCommand, SharedAddress};
+use skep_objects::{
+    https::{CHALLENGE_ADDRESS, PROXY_FOLDER},
+    proxy::SERVICE,
+};
+use skep_proto::{
+    ids::NetworkId,
+    skep::{LateNetwork, NodeReport, ProxyCommand, SharedAddress},
+};
 use skep_work::Activity;
 use tokio::{
     sync::{Mutex, watch},
@@ -64,6 +71,8 @@ struct State {
     last_command_at: Option<Instant>,
     /// The containers whose bridge was last checked, and when.
     bridged: Option<(Vec<String>, Instant)>,
+    /// The networks of the last command that their containers are on.
+    connected: Vec<LateNetwork>,
 }
 
 impl Proxy {
@@ -138,6 +147,7 @@ impl Proxy {
             checked_container_id,
             checked_port,
             checked_published_port,
+            late_networks,
         } = command;
         if let (Ok(addr), Some(id)) = (probe_address.parse(), container_ids.first()) {
             return self.probe(id, addr).await;
@@ -152,6 +162,8 @@ impl Proxy {
         let mut state = self.state.lock().await;
         state.last_command_at = Some(Instant::now());
         self.challenges.add(challenges);
+        // A network comes before its routes. A failure does not delay the routes of other sites.
+        let connected = self.connect_late_networks(&mut state, late_networks).await;
 
         // The file also comes when only the checks have changed. It is not written then.
         let update = move |file: &ProxyFile| -> std::io::Result<bool> {
@@ -177,7 +189,43 @@ impl Proxy {
         }
         let published = u16::try_from(checked_published_port).ok().filter(|port| *port != 0);
         let ports = u16::try_from(checked_port).ok().map(|inner| Ports { inner, published });
-        self.check_through(&checked_container_id, ports).await
+        self.check_through(&checked_container_id, ports).await?;
+        connected
+    }
+
+    /// Connects the proxy containers to each of these networks once.
+    async fn connect_late_networks(
+        &self,
+        state: &mut State,
+        wanted: Vec<LateNetwork>,
+    ) -> Result<(), Status> {
+        state.connected.retain(|late| wanted.contains(late));
+        let mut result = Ok(());
+        for late in wanted {
+            if state.connected.contains(&late) {
+                continue;
+            }
+            match self.connect_late_network(&late).await {
+                Ok(()) => state.connected.push(late),
+                Err(cause) => {
+                    result = Err(Status::failed_precondition(format!(
+                        "cannot connect it to network {}: {}; restart it with 'skep service update --force {SERVICE}'",
+                        late.network_id,
+                        cause.message()
+                    )));
+                }
+            }
+        }
+        result
+    }
+
+    async fn connect_late_network(&self, late: &LateNetwork) -> Result<(), Status> {
+        if late.network_id.parse::<NetworkId>().is_err() {
+            return Err(Status::invalid_argument("invalid ID of a network"));
+        }
+        let container = self.container(&late.container_id).await?;
+        let connected = late_networks::connect(&self.engine, &container, late).await;
+        connected.map_err(|error| Status::unavailable(error.to_string()))
     }
 
     /// Connects the proxy containers to the bridge. A failure is reported, and delays no route.

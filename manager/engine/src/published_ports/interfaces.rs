@@ -5,6 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+pub use skep_objects::subnets::is_bridge_of_engine as is_of_engine;
+
 /// The interface of the default route, or else the first one that is not the engine's.
 pub struct Uplink {
     pub interface: String,
@@ -69,11 +71,4 @@ impl Routes {
         let best = routes.min_by_key(|route| (route.mask.count_zeros(), route.metric));
         best.map(|route| route.interface.as_str())
     }
-}
-
-/// Returns whether the bridge has a name that the engine gives: one that starts with `docker`, or
-/// `br-` and a 12-character ID.
-pub fn is_of_engine(interface: &str) -> bool {
-    interface.starts_with("docker")
-        || interface.strip_prefix("br-").is_some_and(|id| id.len() == 12)
 }

@@ -11,9 +11,10 @@ use skep_proto::{
         PLACEMENT_ROLE_LABEL, SOCKET_LABEL, UNLIMITED_LOGS_LABEL, WORKER, is_managers_engine,
         is_pair, label, labels_mut, partner_id,
     },
-    skep::PairRequest,
+    skep::{MachineRoutes, PairRequest},
     swarmkit::{Node, NodeRole, Service, node_status::State},
 };
+use skep_records::machine_routes::{self, ROUTES_MAX};
 use skep_scheduler::placement::Constraints;
 use skep_store::{Tables, Tx};
 
@@ -23,6 +24,8 @@ use super::labels::{self, partner};
 const SOCKET_PATH_BYTES_MAX: usize = 108;
 /// The longest path that Linux resolves.
 const FOLDER_PATH_BYTES_MAX: usize = 4096;
+/// More than the longest subnet and the longest name of an interface.
+const ROUTE_TEXT_BYTES_MAX: usize = 64;
 
 /// Pairs the daemon with the engine that it names, and ends earlier pairs of both.
 pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), ControlError> {
@@ -48,6 +51,12 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
         )));
     }
 
+    if !request.routes.as_ref().is_none_or(are_within_limits) {
+        return Err(ControlError::argument(format!(
+            "a machine can have {ROUTES_MAX} routes, with texts of {ROUTE_TEXT_BYTES_MAX} bytes"
+        )));
+    }
+
     let mut engine = Node::clone(wanted(tx, &request.engine_node_id)?);
     if !is_pair(&daemon, &engine) {
         authorize(tx, &daemon, &engine, &request.proof)?;
@@ -70,9 +79,17 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     let data_path = request.data_path_ip.parse().ok().map(|ip: IpAddr| ip.to_string());
     labels::set(&mut engine, DATA_PATH_LABEL, data_path.as_deref());
 
+    if let Some(routes) = &request.routes {
+        machine_routes::set(tx, &MachineRoutes { node_id: engine.id.clone(), ..routes.clone() })?;
+    }
     labels::write(tx, daemon)?;
     labels::write(tx, engine)?;
     Ok(affected.iter().try_for_each(|id| labels::update_pair(tx, id))?)
+}
+
+fn are_within_limits(machine: &MachineRoutes) -> bool {
+    let mut texts = machine.routes.iter().flat_map(|route| [&route.subnet, &route.interface]);
+    machine.routes.len() <= ROUTES_MAX && texts.all(|text| text.len() <= ROUTE_TEXT_BYTES_MAX)
 }
 
 /// Ends the daemon's pair once the engine is down. Before that, tasks on the engine may depend on

@@ -3,15 +3,17 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rand::Rng;
-use skep_allocator::ipam::DefaultPools;
+use skep_allocator::ipam::{DefaultPools, Routes};
 use skep_objects::{
     cluster,
     image_cleanup::{self, ImageCleanup},
     network::PREDEFINED_LABEL,
+    overlay::MTU_OPTION,
 };
 use skep_proto::{
     ids::{ClusterId, NetworkId, NodeId},
     prost_types,
+    skep::MachineRoutes,
     swarmkit::{
         Annotations, CaConfig, Certificate, Cluster, ClusterSpec, DispatcherConfig, Driver,
         EncryptionConfig, EncryptionKey, IpamConfig, IpamOptions, IssuanceStatus, Network,
@@ -22,6 +24,7 @@ use skep_proto::{
 
 use skep_control::raft_timing::{TIMING_FAST, TIMING_LABEL};
 use skep_objects::encryption;
+use skep_records::machine_routes;
 
 /// How long a node's certificate lives (SwarmKit's default, 90 days).
 pub const NODE_CERT_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -48,6 +51,8 @@ pub struct ClusterSeed {
     pub data_path_port: u32,
     /// Whether that traffic is encrypted by default.
     pub encrypts_networks: bool,
+    /// The routes and the MTU of the first machine.
+    pub machine: MachineRoutes,
     /// The lifetime of node certificates.
     pub node_cert_expiry: Duration,
     /// The interval between a worker's heartbeats.
@@ -149,8 +154,14 @@ pub fn founder(
 /// it is larger than others, unless the operator chose a size for all networks.
 pub fn ingress(seed: &ClusterSeed, rng: &mut impl Rng) -> Network {
     let pools = DefaultPools::parse(&seed.default_address_pool, seed.subnet_size).ok();
-    let pools = pools.filter(|_| seed.subnet_size == 0);
-    let config = pools.and_then(|pools| pools.ingress_subnet()).map(|subnet| IpamConfig {
+    // The allocator does not know the machine yet, so the subnet and the MTU are in the spec.
+    let subnet = pools.and_then(|pools| {
+        let routes = Routes::new(&pools, machine_routes::destinations(&seed.machine));
+        let large = pools.ingress_subnet(&routes).filter(|_| seed.subnet_size == 0);
+        let usual = pools.first_block(Routes::default());
+        large.or_else(|| pools.first_block(routes).filter(|block| Some(*block) != usual))
+    });
+    let config = subnet.filter(|subnet| subnet.addr().is_ipv4()).map(|subnet| IpamConfig {
         family: AddressFamily::Ipv4.into(),
         subnet: subnet.to_string(),
         ..Default::default()
@@ -163,6 +174,10 @@ pub fn ingress(seed: &ClusterSeed, rng: &mut impl Rng) -> Network {
         ingress: true,
         ..Default::default()
     };
+    if let Some(mtu) = machine_routes::mtu(std::slice::from_ref(&seed.machine)) {
+        let options = [(MTU_OPTION.to_owned(), mtu.to_string())].into();
+        spec.driver_config = Some(Driver { name: "overlay".to_owned(), options });
+    }
     if seed.encrypts_networks {
         encryption::encrypt(&mut spec);
     }
@@ -197,6 +212,7 @@ mod tests {
             subnet_size: 0,
             data_path_port: cluster::DEFAULT_DATA_PATH_PORT,
             encrypts_networks: false,
+            machine: MachineRoutes::default(),
             node_cert_expiry: NODE_CERT_EXPIRY,
             heartbeat_period: cluster::DEFAULT_HEARTBEAT_PERIOD,
             snapshot_interval: SNAPSHOT_INTERVAL,

@@ -51,6 +51,7 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
         Loop::spawned("backups", context.backups.clone().run(rng())),
         Loop::spawned("cluster-volumes", skep_csi::run(store(), group(), context.services.plugins.clone())),
         Loop::spawned("https", context.services.https.clone().run()),
+        Loop::new("proxy-networks", skep_https::networks::run(store())),
         Loop::spawned("maintenance", maintenance.clone().run()),
         Loop::spawned("notifications", context.services.notifier.clone().run(diagnosis.checker())),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),

@@ -3,8 +3,11 @@
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 
 use ipnet::IpNet;
-use skep_allocator::ipam::DefaultPools;
+use skep_allocator::ipam::{DefaultPools, Routes};
 use skep_input::InvalidValue;
+use skep_objects::subnets::automatic_pools;
+use skep_proto::skep::MachineRoutes;
+use skep_records::machine_routes;
 
 use crate::leader::defaults;
 
@@ -55,13 +58,26 @@ impl Default for NewClusterOptions {
 }
 
 impl NewClusterOptions {
-    /// Returns the address pools as they are stored, without host bits.
-    pub fn address_pools(&self) -> Vec<String> {
-        let stored = |text: &String| match text.parse::<IpNet>() {
-            Ok(pool) => pool.trunc().to_string(),
-            Err(_) => text.clone(),
-        };
-        self.default_address_pool.iter().map(stored).collect()
+    /// Returns the address pools as they are stored, without host bits. If none is given and the
+    /// machine's routes cover the default one, returns another. Fails if the routes leave no room.
+    pub fn address_pools(&self, machine: &MachineRoutes) -> Result<Vec<String>, InvalidValue> {
+        let given = self.default_address_pool.iter().filter_map(|text| text.parse().ok());
+        let stored = Vec::from_iter(given.map(|pool: IpNet| pool.trunc().to_string()));
+        let pools = DefaultPools::parse(&stored, self.subnet_size)
+            .map_err(|error| InvalidValue::new(error.to_string()))?;
+
+        let routes = Routes::new(&pools, machine_routes::destinations(machine));
+        let block = pools.first_block(routes);
+        if block.is_some_and(|block| pools.pools().iter().any(|pool| pool.contains(&block))) {
+            return Ok(stored);
+        }
+        let other = block.and_then(|block| automatic_pools().find(|pool| pool.contains(&block)));
+        other.filter(|_| stored.is_empty()).map(|pool| vec![pool.to_string()]).ok_or_else(|| {
+            InvalidValue::new(
+                "this machine has routes to all addresses of the default address pool; see \
+                 'ip route show table all', and name an unused range with --default-addr-pool",
+            )
+        })
     }
 
     /// Validates the settings.

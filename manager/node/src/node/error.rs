@@ -31,6 +31,9 @@ pub enum NodeError {
     /// An operation on keys or certificates failed, or enrolment did.
     #[error("{0}")]
     Identity(String),
+    /// The options of a new swarm do not fit this machine.
+    #[error(transparent)]
+    Options(skep_input::InvalidValue),
     /// The root certificate is not valid at this machine's date.
     #[error("{0}")]
     RootNotValidNow(String),
@@ -123,6 +126,7 @@ impl From<NodeError> for Status {
             NodeError::NotReady | NodeError::NoQuorum(_) | NodeError::TimedOut { .. } => {
                 Code::Unavailable
             }
+            NodeError::Options(_) => Code::InvalidArgument,
             NodeError::Files { .. }
             | NodeError::Identity(_)
             | NodeError::RootNotValidNow(_)

@@ -4,19 +4,21 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use ipnet::IpNet;
 use skep_objects::task_source::TaskSource;
 use skep_proto::{
     ids::{NetworkId, NodeId, TaskId},
     prost_types::Timestamp,
     swarmkit::{Network, NetworkAttachment, Node, Service, Task},
 };
+use skep_records::proxy_networks;
 use skep_store::{Object, StoreError, Tx};
 
 use super::{
     BlockReason,
     cache::{Allocations, address},
-    decide, endpoint,
-    ipam::{Family, Owner},
+    decide, endpoint, fixed,
+    ipam::{Family, IpamError, Owner},
     network::{self, Kind},
     nodes,
     ports::PortTable,
@@ -60,13 +62,16 @@ impl TxAllocator<'_> {
         if network::is_allocated(network) {
             return Ok((id, network.clone()));
         }
-        let allocated = network::allocated(self.allocations, id, network)
+        let allocated = network::allocated(self.tx, self.allocations, id, network)
             .map_err(|reason| BlockReason::Network { id, reason: Box::new(reason) })?;
         Ok((id, self.write(allocated)?))
     }
 
     /// Returns the service with an up-to-date endpoint, allocating one if necessary.
     pub fn service(&mut self, service: Arc<Service>) -> Result<Arc<Service>, AllocError> {
+        if let Ok(id) = service.id.parse() {
+            self.allocations.ipam.reserve(id, fixed::reserved(&service));
+        }
         if endpoint::is_current(self.tx, self.allocations, &service) {
             return Ok(service);
         }
@@ -177,14 +182,19 @@ impl TxAllocator<'_> {
             // Kept by an earlier leader.
             for attachment in &task.networks {
                 let target = attachment.network.as_ref().map_or("", |network| &network.id);
-                attachments.push(self.attach(id, Err(target), attachment.clone(), allocated)?);
+                attachments.push(self.attach(
+                    (id, task),
+                    Err(target),
+                    attachment.clone(),
+                    allocated,
+                )?);
             }
             return Ok(attachments);
         }
         if service.is_some_and(skep_objects::service::needs_ingress) {
             let network = self.ingress()?;
             attachments.push(self.attach(
-                id,
+                (id, task),
                 Ok(network),
                 NetworkAttachment::default(),
                 allocated,
@@ -202,7 +212,17 @@ impl TxAllocator<'_> {
                 aliases: config.aliases.clone(),
                 driver_attachment_opts: config.driver_attachment_opts.clone(),
             };
-            attachments.push(self.attach(id, Err(&config.target), attachment, allocated)?);
+            attachments.push(self.attach(
+                (id, task),
+                Err(&config.target),
+                attachment,
+                allocated,
+            )?);
+        }
+        let unnamed = service.map(|service| proxy_networks::beyond_spec(self.tx, service, configs));
+        for target in unnamed.unwrap_or_default() {
+            let attachment = NetworkAttachment::default();
+            attachments.push(self.attach((id, task), Err(&target), attachment, allocated)?);
         }
         Ok(attachments)
     }
@@ -211,7 +231,7 @@ impl TxAllocator<'_> {
     /// addresses: the requested ones, and one of each remaining family of the network.
     fn attach(
         &mut self,
-        task: TaskId,
+        (task_id, task): (TaskId, &Task),
         network: Result<(NetworkId, Arc<Network>), &str>,
         attachment: NetworkAttachment,
         allocated: &mut Vec<(NetworkId, IpAddr)>,
@@ -225,7 +245,7 @@ impl TxAllocator<'_> {
             return Ok(NetworkAttachment { network: shared, ..attachment });
         }
 
-        let owner = Owner::Task(task);
+        let owner = Owner::Task(task_id);
         let name = || network::name(&network).into_owned();
         let none = |source| BlockReason::Addresses { network: name(), source: Box::new(source) };
 
@@ -236,7 +256,7 @@ impl TxAllocator<'_> {
             let address = address(text)
                 .ok_or_else(|| BlockReason::NotAnAddress { network: name(), text: text.clone() })?;
             let held = self.allocations.ipam.owner(&id, address) == Some(owner);
-            let claimed = self.allocations.ipam.claim(&id, owner, address).map_err(none)?;
+            let claimed = self.claim(task, owner, id, address).map_err(none)?;
             if !held {
                 allocated.push((id, address));
             }
@@ -257,6 +277,27 @@ impl TxAllocator<'_> {
         }
 
         Ok(NetworkAttachment { network: shared, addresses, ..attachment })
+    }
+
+    /// Gives a task, which is `owner`, the address that it asks for.
+    fn claim(
+        &mut self,
+        task: &Task,
+        owner: Owner,
+        network: NetworkId,
+        address: IpAddr,
+    ) -> Result<IpNet, IpamError> {
+        // A plain container must not take the address of a service that is stopped.
+        if task.service_id.is_empty()
+            && let Some(service) = fixed::service_with(self.tx, network, address)
+        {
+            let holder = Owner::Service(service);
+            return Err(IpamError::AddressInUse { network, address, holder });
+        }
+        match self.allocations.share(self.tx, task, network, address) {
+            Some(shared) => Ok(shared),
+            None => self.allocations.ipam.claim(&network, owner, address),
+        }
     }
 
     fn write<T: Object>(&mut self, object: T) -> Result<Arc<T>, StoreError> {

@@ -30,6 +30,7 @@ use skep_store::{Tables, Tx};
 
 use super::{
     block_reason::WakeCondition,
+    fixed,
     ipam::{DefaultPools, Family, Ipam, IpamError, Owner, SubnetRequest, SubnetUsage},
     network::{self, Kind},
     ports::Cursor,
@@ -137,10 +138,13 @@ impl AllocationCache {
         }
     }
 
-    /// Releases the virtual addresses of a removed service.
+    /// Releases the virtual addresses and the reservations of a removed service.
     pub(super) fn service_removed(&self, service: &Service, freed: &mut BTreeSet<WakeCondition>) {
         let Ok(id) = service.id.parse::<ServiceId>() else { return };
         let mut state = self.0.lock();
+        if let Some(allocations) = &mut state.allocations {
+            allocations.ipam.reserve(id, BTreeSet::new());
+        }
         for (network, address) in virtual_addresses(service) {
             add_freed_address(network, address, freed);
             if let Some(allocations) = &mut state.allocations {
@@ -189,7 +193,7 @@ impl Allocations {
         for network in tables.all::<Network>().filter(|network| !network::is_allocated(network)) {
             let Ok(id) = network.id.parse() else { continue };
             // If it cannot be had, it holds nothing.
-            drop(network::allocated(&mut allocations, id, network));
+            drop(network::allocated(tables, &mut allocations, id, network));
         }
         allocations
     }
@@ -209,6 +213,7 @@ impl Allocations {
         for service in tables.all::<Service>() {
             let Ok(id) = service.id.parse() else { continue };
             allocations.restore_addresses(Owner::Service(id), virtual_addresses(service));
+            allocations.ipam.reserve(id, fixed::reserved(service));
         }
         for node in tables.all::<Node>() {
             let Ok(id) = node.id.parse() else { continue };
@@ -216,7 +221,12 @@ impl Allocations {
         }
         for task in tasks {
             let Ok(id) = task.id.parse() else { continue };
-            allocations.restore_addresses(Owner::Task(id), addresses(&task.networks));
+            for (network, address) in addresses(&task.networks) {
+                if allocations.share(tables, task, network, address).is_none() {
+                    allocations
+                        .restore_addresses(Owner::Task(id), [(network, address)].into_iter());
+                }
+            }
         }
         allocations
     }
@@ -243,6 +253,18 @@ impl Allocations {
         // A record that cannot be read must not stop all new tasks. The leader writes it again.
         let record = routed_addresses::get(tables).unreadable_as_absent();
         self.ipam.withhold(routed_addresses::decode(&record.addresses));
+    }
+
+    /// Gives a task the address of the one that it replaces. Returns `None` if no such task has it.
+    pub fn share(
+        &mut self,
+        tables: &Tables,
+        task: &Task,
+        network: NetworkId,
+        address: IpAddr,
+    ) -> Option<IpNet> {
+        self.ipam.owner(&network, address).filter(|it| fixed::may_share(tables, task, *it))?;
+        self.ipam.share(&network, Owner::Task(task.id.parse().ok()?), address)
     }
 
     /// Releases addresses.

@@ -20,6 +20,7 @@ pub mod cache;
 pub mod decide;
 mod dirty;
 mod endpoint;
+mod fixed;
 pub mod ipam;
 mod network;
 mod nodes;
@@ -42,10 +43,10 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use skep_objects::task::state;
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
-    skep::RoutedAddresses,
+    skep::{MachineRoutes, RoutedAddresses},
     swarmkit::{Network, Node, Service, Task, TaskState},
 };
-use skep_records::routed_addresses;
+use skep_records::{Typed as _, routed_addresses};
 use skep_store::{
     By, Change, Commit, Event, Kind, Select, Selector, Store, StoreError, Tables, Tx, Watcher,
 };
@@ -108,7 +109,8 @@ pub fn create(tx: &mut Tx, cache: &AllocationCache, task: Task) -> Result<(), St
 fn selector() -> Selector {
     let kinds = [Kind::Network, Kind::Service, Kind::Node, Kind::Task].map(Select::kind);
     let routed = skep_records::select::<RoutedAddresses>(&routed_addresses::KEY);
-    Selector::any(kinds.into_iter().chain([routed]))
+    let routes = skep_records::select::<MachineRoutes>(&[""; 0]);
+    Selector::any(kinds.into_iter().chain([routed, routes]))
 }
 
 struct Allocator {
@@ -198,6 +200,12 @@ impl Allocator {
                 Event::Service(change) => self.service_changed(change, &mut freed),
                 Event::Node(change) => self.node_changed(change, &mut freed),
                 Event::Task(change) => self.task_changed(change, &mut freed),
+                // A route that has gone frees subnets, as a removed network does.
+                Event::Resource(change)
+                    if change.object().is_some_and(|it| it.kind == MachineRoutes::KIND) =>
+                {
+                    freed.insert(WakeCondition::AnyNetworkRemoved);
+                }
                 Event::Resource(_) => freed.extend(self.routed_addresses_freed()),
                 _ => {}
             }
@@ -284,6 +292,10 @@ impl Allocator {
                 self.cache.service_removed(old, freed);
             }
             endpoint::add_freed(old, change.new.as_deref(), freed);
+            let kept = change.new.as_deref().map(fixed::reserved).unwrap_or_default();
+            for (network, address) in fixed::reserved(old).difference(&kept) {
+                cache::add_freed_address(*network, *address, freed);
+            }
         }
     }
 

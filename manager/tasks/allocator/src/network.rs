@@ -5,12 +5,16 @@
 use std::{borrow::Cow, net::IpAddr};
 
 use ipnet::IpNet;
-use skep_objects::network::{PREDEFINED_LABEL, VXLAN_IDS_OPTION};
+use skep_objects::{
+    network::{PREDEFINED_LABEL, VXLAN_IDS_OPTION},
+    overlay::MTU_OPTION,
+};
 use skep_proto::{
     ids::NetworkId,
     swarmkit::{Driver, IpamConfig, IpamOptions, Network, NetworkSpec, ipam_config::AddressFamily},
 };
-use skep_store::Object;
+use skep_records::machine_routes;
+use skep_store::{Object, Tables};
 
 use super::{
     BlockReason,
@@ -80,12 +84,13 @@ pub(super) fn name(network: &Network) -> Cow<'_, str> {
 /// Allocates subnets and VXLAN IDs, and returns the network with them. On an error the allocations
 /// are unchanged.
 pub(super) fn allocated(
+    tables: &Tables,
     allocations: &mut Allocations,
     id: NetworkId,
     network: &Network,
 ) -> Result<Network, BlockReason> {
     match Kind::of(network) {
-        Kind::Overlay => overlay(allocations, id, network),
+        Kind::Overlay => overlay(tables, allocations, id, network),
         Kind::Local(driver) => Ok(node_local(network, driver)),
         Kind::Unknown(driver) => Err(BlockReason::UnknownDriver {
             network: name(network).into_owned(),
@@ -115,6 +120,7 @@ fn node_local(network: &Network, driver: &str) -> Network {
 }
 
 fn overlay(
+    tables: &Tables,
     allocations: &mut Allocations,
     id: NetworkId,
     network: &Network,
@@ -142,13 +148,19 @@ fn overlay(
         network: name(network).into_owned(),
         source: Box::new(source),
     };
+    let machines =
+        Vec::from_iter(is_new.then(|| machine_routes::all(tables)).into_iter().flatten());
     if is_new {
+        allocations.ipam.avoid(machines.iter().flat_map(machine_routes::destinations));
         allocations.ipam.choose_subnets(id, &mut requests).map_err(addresses)?;
     }
     let subnets = allocations.ipam.add_network(id, &requests).map_err(addresses)?;
     let mut options = spec.driver_config.as_ref().map(|d| d.options.clone()).unwrap_or_default();
     let stored_options = network.driver_state.iter().flat_map(|driver| &driver.options);
     options.extend(stored_options.map(|(key, value)| (key.clone(), value.clone())));
+    if let Some(mtu) = machine_routes::mtu(&machines) {
+        options.entry(MTU_OPTION.to_owned()).or_insert_with(|| mtu.to_string());
+    }
     let ids =
         match vxlan_ids(allocations, id, network, options.get(VXLAN_IDS_OPTION), subnets.len()) {
             Ok(ids) => ids,

@@ -13,23 +13,26 @@ use super::{
 
 /// All allocations of a view. Building it reads every object that has an address, so reuse it for
 /// several networks.
-pub struct AllocationView(Allocations);
+pub struct AllocationView<'t> {
+    tables: &'t Tables,
+    allocations: Allocations,
+}
 
-impl AllocationView {
+impl<'t> AllocationView<'t> {
     /// Reads the allocations from the tables.
-    pub fn of(tables: &Tables) -> AllocationView {
-        AllocationView(Allocations::of(tables))
+    pub fn of(tables: &'t Tables) -> AllocationView<'t> {
+        AllocationView { tables, allocations: Allocations::of(tables) }
     }
 
     /// Returns the usage of a network's subnets, or the reason why it cannot get any. The list is
     /// empty for node-local networks, and for a new network that is about to be allocated.
     pub fn network(&mut self, network: &Network) -> Result<Vec<SubnetUsage>, BlockReason> {
         let Ok(id) = network.id.parse() else { return Ok(Vec::new()) };
-        let allocations = &mut self.0;
+        let allocations = &mut self.allocations;
         if Kind::of(network) == Kind::Overlay && network::is_allocated(network) {
             return Ok(allocations.ipam.usage(&id));
         }
-        network::allocated(allocations, id, network)?;
+        network::allocated(self.tables, allocations, id, network)?;
         allocations.drop_network(id);
         Ok(Vec::new())
     }
@@ -40,7 +43,7 @@ impl AllocationView {
 pub fn check_network(tables: &Tables, network: &Network) -> Result<(), BlockReason> {
     let Ok(id) = network.id.parse() else { return Ok(()) };
     let mut allocations = Allocations::of_networks(tables);
-    match network::allocated(&mut allocations, id, network) {
+    match network::allocated(tables, &mut allocations, id, network) {
         Ok(_) => match allocations.ipam.usage(&id).iter().find(|usage| usage.free == 0) {
             Some(full) => Err(BlockReason::NoRoom {
                 network: network::name(network).into_owned(),

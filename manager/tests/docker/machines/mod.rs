@@ -38,6 +38,7 @@ mod ssh;
 mod stale_vxlan;
 mod started_tasks;
 mod sticky;
+mod subnets;
 mod transfers;
 pub mod tutorial;
 mod usage;

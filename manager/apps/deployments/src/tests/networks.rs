@@ -2,18 +2,26 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::future::join_all;
 use skep_deployer::names::STACK_LABEL;
 use skep_objects::{
+    containers,
     labels::{COMPOSE, HTTPS},
-    project_networks, proxy,
+    names, project_networks, proxy,
+    task::is_attachment,
 };
 use skep_proto::{
-    skep::{DeploymentRequest, StackFile, deployment_request::Source},
+    skep::{
+        DeploymentRequest, MachineRoutes, StackFile, deployment_request::Source,
+        machine_routes::Route,
+    },
     swarmkit::{
-        Annotations, Network, NetworkAttachmentConfig, NetworkSpec, Node, Task, TaskSpec,
-        TaskState, node_status, task_spec::Runtime,
+        Annotations, Network, NetworkAttachmentConfig, NetworkSpec, Node, Service, ServiceSpec,
+        Task, TaskSpec, TaskState, node_status, task_spec::Runtime,
     },
 };
+use skep_records::machine_routes;
+use skep_store::By;
 use tokio::time::sleep;
 
 use super::world::*;
@@ -159,7 +167,8 @@ fn stack<const N: usize>(name: &str, networks: [&str; N], wanted: Wanted) -> Dep
 /// Returns a request for a proxy that has two networks for projects.
 fn proxy_stack(image: &str) -> DeploymentRequest {
     let networks = [proxy::STACK, &project_networks::name(1), &project_networks::name(2)];
-    let traefik = networks.iter().fold(service(proxy::SERVICE, image), |it, name| on(it, name));
+    let traefik = labelled(service(proxy::SERVICE, image), proxy::PROJECTS_LABEL, "2");
+    let traefik = networks.iter().fold(traefik, |it, name| on(it, name));
     stack(proxy::STACK, networks, traefik)
 }
 
@@ -233,14 +242,142 @@ async fn a_service_without_a_site_joins_no_network_of_the_proxy() {
     assert_eq!(networks_of(&world, "blog_db"), [""; 0]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_unrelated_update_does_not_restart_a_site_that_is_older_than_the_proxy() {
+/// Returns a swarm in which the stack `blog` has a site, and is older than the proxy.
+async fn with_site_before_proxy() -> World {
     let world = World::new().await;
     world.succeed(&stack("blog", [], site("blog"))).await;
     world.succeed(&proxy_stack("v1")).await;
+    world
+}
 
-    world.succeed(&stack("blog", [], labelled(site("blog"), "team", "a"))).await;
+#[tokio::test(start_paused = true)]
+async fn a_deployment_by_any_client_attaches_a_site_that_is_older_than_the_proxy() {
+    for is_by_docker in [false, true] {
+        let world = with_site_before_proxy().await;
+
+        if is_by_docker {
+            world.change("blog_web", |_| {}).await;
+        } else {
+            world.succeed(&stack("blog", [], site("blog"))).await;
+        }
+
+        assert_eq!(networks_of(&world, "blog_web").len(), 1, "{is_by_docker}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_label_does_not_restart_a_site_that_is_older_than_the_proxy() {
+    let world = with_site_before_proxy().await;
+
+    let label = |spec: &mut ServiceSpec| {
+        spec.annotations.as_mut().unwrap().labels.insert("team".into(), "a".into());
+    };
+    world.change("blog_web", label).await;
 
     assert_eq!(networks_of(&world, "blog_web"), [""; 0]);
     assert_eq!(world.starts("blog_web"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployment_fails_if_no_daemon_can_connect_the_proxy_to_a_further_network() {
+    let world = with_proxy().await;
+    for name in ["blog", "wiki"] {
+        world.succeed(&stack(name, [], site(name))).await;
+    }
+
+    let refusal = world.refusal(&stack("shop", [], site("shop"))).await;
+
+    assert!(refusal.contains("'skep proxy enable --projects 8'"), "{refusal}");
+}
+
+/// Returns a swarm with the proxy whose leader adds networks, and whose machines have these routes.
+async fn with_growing_pool(routes: &[&str]) -> World {
+    let mut world = with_proxy().await;
+    report_routes(&world, routes).await;
+    let growth = skep_https::networks::run(world.store.clone());
+    world.loops.spawn(growth);
+    world
+}
+
+async fn report_routes(world: &World, routes: &[&str]) {
+    let route = |subnet: &&str| Route { subnet: (*subnet).into(), ..Default::default() };
+    let routes = Vec::from_iter(routes.iter().map(route));
+    let written = world.store.update(|tx| {
+        let ids = Vec::from_iter(tx.all::<Node>().map(|node| node.id.clone()));
+        ids.into_iter().try_for_each(|node_id| {
+            machine_routes::set(tx, &MachineRoutes { node_id, routes: routes.clone(), mtu: 0 })
+        })
+    });
+    written.await.unwrap();
+}
+
+/// Checks that each site has a network of its own, which the running proxy is on. Returns the
+/// numbers of the networks for projects, and of the proxy's attachments.
+fn check_sites(world: &World, stacks: &[String]) -> (usize, usize) {
+    let view = world.store.view();
+    let service = containers::service(&view, proxy::SERVICE).unwrap();
+    let running = containers::tasks_of(&view, service).find(|task| containers::is_running(task));
+    let mut own = BTreeSet::new();
+    for stack in stacks {
+        let [name] = &networks_of(world, &format!("{stack}_web"))[..] else { panic!("{stack}") };
+        let network = view.find_one::<Network>(By::Name(name.clone())).unwrap();
+        assert!(project_networks::has_proxy_task(&view, network, running.unwrap()), "{stack}");
+        assert!(own.insert(name.clone()), "{stack}");
+    }
+    let attachments = view.all::<Task>().filter(|task| is_attachment(task)).count();
+    (project_networks::all(&view).len(), attachments)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_proxy_gets_a_network_for_each_new_site_without_a_restart() {
+    let world = with_growing_pool(&[]).await;
+    let stacks = Vec::from_iter((0..20).map(|number| format!("site{number}")));
+    for name in &stacks {
+        world.succeed(&stack(name, [], site(name))).await;
+    }
+    assert_eq!(check_sites(&world, &stacks), (22, 20));
+    assert_eq!(world.starts(proxy::SERVICE), 1);
+
+    // The next proxy has the used networks from its start, and the others are removed.
+    let (kept, removed) = stacks.split_at(5);
+    for name in removed {
+        let view = world.store.view();
+        let id = containers::service(&view, &format!("{name}_web")).unwrap().id.parse().unwrap();
+        world.store.update(|tx| tx.remove::<Service>(&id)).await.unwrap();
+    }
+    pass(60).await;
+    world.succeed(&proxy_stack("v2")).await;
+    pass(60).await;
+    assert_eq!(check_sites(&world, kept), (7, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_deployments_at_the_same_time_get_different_networks() {
+    let world = with_growing_pool(&[]).await;
+    let stacks = Vec::from_iter((0..6).map(|number| format!("site{number}")));
+
+    let requests = Vec::from_iter(stacks.iter().map(|name| stack(name, [], site(name))));
+    join_all(requests.iter().map(|request| world.succeed(request))).await;
+
+    check_sites(&world, &stacks);
+}
+
+#[tokio::test(start_paused = true)]
+async fn networks_that_hide_a_route_get_no_site_and_a_deployment_of_the_proxy_replaces_them() {
+    let world = with_growing_pool(&["10.0.0.0/16"]).await;
+    let hiding = || {
+        let view = world.store.view();
+        let of_proxy = view.all::<Network>().filter(|it| proxy::is_network(names::network(it)));
+        of_proxy.filter(|network| machine_routes::hides_route(&view, network)).count()
+    };
+    pass(1).await;
+    world.succeed(&stack("blog", [], site("blog"))).await;
+    let own = networks_of(&world, "blog_web");
+    assert!(![1, 2].map(project_networks::name).contains(&own[0]), "{own:?}");
+    assert_eq!((hiding(), world.starts(proxy::SERVICE)), (3, 1));
+
+    world.succeed(&proxy_stack("v1")).await;
+
+    assert_eq!((hiding(), world.starts("blog_web")), (0, 1));
+    check_sites(&world, &["blog".to_owned()]);
 }

@@ -31,6 +31,7 @@ pub(in super::super) async fn remove(
             for task in unfinished_tasks(tx, id) {
                 orphan(tx, &task)?;
             }
+            skep_records::machine_routes::forget(tx, id.as_str())?;
             tx.remove::<Node>(&id)?;
             Ok(())
         })

@@ -2,6 +2,7 @@
 //! before.
 
 mod defaults;
+mod fixed_addresses;
 mod holders;
 mod host_names;
 mod jobs;
@@ -112,8 +113,20 @@ pub(super) async fn remove(
 
 /// Stores a new service with a valid spec.
 pub fn insert(tx: &mut Tx, id: String, spec: &ServiceSpec) -> Result<Arc<Service>, ControlError> {
-    fits(tx, spec, &id)?;
-    Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())?))?)
+    let mut spec = spec.clone();
+    join_proxy(tx, &mut spec)?;
+    fits(tx, &spec, &id)?;
+    let service = tx.create(with_static_ports(new_service(tx, id, &spec, tx.now())?))?;
+    replenish_proxy(tx, &service)?;
+    Ok(service)
+}
+
+/// Adds a network to the proxy if this service has taken one of the spare ones.
+fn replenish_proxy(tx: &mut Tx, service: &Service) -> Result<(), ControlError> {
+    if service.spec.as_ref().is_some_and(skep_objects::https::is_routed) {
+        skep_records::proxy_networks::growth::replenish(tx)?;
+    }
+    Ok(())
 }
 
 /// A new service with a valid spec, before it is stored.
@@ -126,7 +139,7 @@ pub fn new_service(
     nameservers::check_new(None, spec)?;
     holders::check_new(tables, None, spec)?;
     let mut spec = skep_objects::spec_change::first_spec(spec);
-    skep_objects::project_networks::join(tables, None, &mut spec, |network| &network.id);
+    join_proxy(tables, &mut spec)?;
     pin_image(tables, None, &mut spec)?;
     skep_objects::autoscale::keep_replicas(&mut spec, None);
     let mut service = Service {
@@ -137,6 +150,12 @@ pub fn new_service(
     };
     jobs::set_status(tables, None, &mut service, now)?;
     Ok(service)
+}
+
+/// Puts a site on a network of the proxy.
+fn join_proxy(tables: &Tables, spec: &mut ServiceSpec) -> Result<(), ControlError> {
+    let joined = skep_records::proxy_networks::join(tables, spec, |network| &network.id);
+    joined.map_err(|why| ControlError::Precondition(why.to_string()))
 }
 
 /// Gives an image that the managers keep its digest, and checks that they have it.
@@ -166,10 +185,12 @@ fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlErro
 }
 
 /// Checks that the objects that the spec refers to exist, as does the ingress network if it needs
-/// one. Also checks that no other stack has its host names, or its names on the proxy's network.
+/// one. Also checks that no other stack has its host names, its fixed addresses, or its names on
+/// the proxy's network.
 pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
     host_names::free(tables, spec)?;
+    fixed_addresses::check_new(tables, spec)?;
     skep_objects::project_networks::check(tables, spec)
         .and_then(|()| skep_access::name_conflicts::check_proxy_network(tables, &[spec]))
         .map_err(|why| ControlError::argument(why.to_string()))?;

@@ -4,6 +4,7 @@ use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
 use skep_objects::{
+    fixed_addresses,
     labels::PREPARE_FIRST,
     service::{is_global, is_job, is_job_spec},
     settings::ServiceSettings,
@@ -43,12 +44,11 @@ pub(in super::super) async fn update(
             .if_restricted(tx, tx.now(), |scope| skep_access::spec_to_store(scope, &request))?;
         let old: Service = at_version(tx, &request.service_id, request.service_version)?;
         if rollback {
-            return_to_previous(tx, &old, spec)
-        } else if completed.is_some() {
-            replace(tx, old, validate::service_spec(&completed)?)
-        } else {
-            replace(tx, old, spec)
+            return return_to_previous(tx, &old, spec);
         }
+        let mut next = completed.unwrap_or_else(|| spec.clone());
+        old.spec.iter().for_each(|current| fixed_addresses::keep(current, &mut next));
+        replace(tx, old, validate::service_spec(&Some(next))?)
     };
     let service = control
         .write(|tx| with_author(tx, &request.service_id, control.author.name(), write))
@@ -92,7 +92,13 @@ pub fn next_service(
     let mut spec = spec.clone();
     if change != SpecChange::Rollback {
         super::pin_image(tables, Some(&current), &mut spec)?;
-        skep_objects::project_networks::join(tables, Some(&current), &mut spec, |it| &it.id);
+        skep_records::proxy_networks::keep_off_shared(tables, &current, &mut spec);
+        if !is_unrelated_to_site(tables, &current, &stored_spec(&current, &spec, change)) {
+            // A return to an earlier spec is not refused for want of a network.
+            let joined = super::join_proxy(tables, &mut spec);
+            joined
+                .or_else(|error| if change == SpecChange::Update { Err(error) } else { Ok(()) })?;
+        }
     }
     let spec = &spec;
     let mut service = match change {
@@ -119,6 +125,14 @@ pub fn next_service(
     Ok(NextService { service, canary })
 }
 
+/// Returns whether the site was off the proxy's networks before, and the update changes only what
+/// restarts no task, such as the number of replicas. A repeated deployment changes nothing.
+fn is_unrelated_to_site(tables: &Tables, current: &ServiceSpec, next: &ServiceSpec) -> bool {
+    skep_objects::project_networks::lacks_network(tables, current)
+        && next.task == current.task
+        && next != current
+}
+
 /// Gives a service its next spec, which is valid.
 pub fn replace(
     tx: &mut Tx,
@@ -138,6 +152,7 @@ fn store(tx: &mut Tx, old: &Service, next: NextService) -> Result<Arc<Service>, 
     super::fits(tx, &service.spec.clone().unwrap_or_default(), &service.id)?;
     let service = tx.update(with_static_ports(service))?;
     record_new_spec(tx, old, &service, canary.as_ref())?;
+    super::replenish_proxy(tx, &service)?;
     Ok(service)
 }
 

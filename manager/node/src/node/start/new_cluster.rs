@@ -1,6 +1,7 @@
 //! Starts the first manager of a cluster: of a new one, or of one that is restored from a backup.
 
 use std::{
+    net::IpAddr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -12,9 +13,10 @@ use skep_ca::{
 use skep_objects::cluster::DEFAULT_DATA_PATH_PORT;
 use skep_proto::{
     ids::{ClusterId, NodeId},
+    skep::MachineRoutes,
     swarmkit::{self, JoinTokens},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{NodeStarter, NodeTask};
 use crate::{
@@ -45,17 +47,19 @@ impl NodeStarter<'_> {
         let advertised =
             advertise_ip.as_deref().or(configured).map(|it| it.trim_matches(['[', ']']));
         let data_path_ip = options.data_path_ip.or_else(|| advertised?.parse().ok());
+        let machine = machine_routes(data_path_ip);
         let seed = ClusterSeed {
             cluster_id: identity.cluster_id,
             root_ca: wire_root(&root)?,
             unlock_key: unlock_key.as_ref().map(|key| key.raw().expose().to_vec().into()),
-            default_address_pool: options.address_pools(),
+            default_address_pool: options.address_pools(&machine).map_err(NodeError::Options)?,
             subnet_size: options.subnet_size,
             data_path_port: match options.data_path_port {
                 0 => DEFAULT_DATA_PATH_PORT,
                 port => port,
             },
             encrypts_networks: data_path_ip.is_some_and(skep_objects::encryption::is_public),
+            machine,
             node_cert_expiry: options.node_cert_expiry,
             heartbeat_period: options.heartbeat_period,
             snapshot_interval: options.snapshot_interval,
@@ -98,6 +102,17 @@ impl NodeStarter<'_> {
         }
         Ok((node, task))
     }
+}
+
+/// Reads the routes of this machine. A swarm on its loopback address, or in a simulation, does not
+/// use its network. The engine's version is not known yet, so the MTU is one that fits any.
+fn machine_routes(data_path_ip: Option<IpAddr>) -> MachineRoutes {
+    if data_path_ip.is_some_and(|ip| ip.is_loopback()) || skep_host::simulated::current().is_some()
+    {
+        return MachineRoutes::default();
+    }
+    let read = crate::routes::read(data_path_ip, false);
+    read.inspect_err(|error| warn!(%error, "cannot read the routes")).unwrap_or_default()
 }
 
 /// The identity and the certificate of the first manager, which has no CA to ask for them.

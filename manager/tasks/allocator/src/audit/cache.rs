@@ -2,7 +2,11 @@
 
 use skep_store::Tables;
 
-use super::{Finding, networks::Networks, objects::Holders};
+use super::{
+    Finding,
+    networks::Networks,
+    objects::{Holders, is_same_holder},
+};
 use crate::{ipam::Ipam, vxlan::VxlanIds};
 
 /// Allocations that only the cache has, and allocations that only the objects have. The cache must
@@ -15,7 +19,7 @@ pub fn compare(tables: &Tables, ipam: &Ipam, vxlan: &VxlanIds) -> Vec<Finding> {
     let mut findings = Vec::new();
     for network in ipam.networks() {
         for (address, holder) in ipam.held(&network) {
-            if held.get(&(network, address)) != Some(&holder) {
+            if held.get(&(network, address)).is_none_or(|it| !is_same_holder(tables, holder, *it)) {
                 findings.push(Finding::AddressLeaked { network, address, holder });
             }
         }
@@ -23,7 +27,9 @@ pub fn compare(tables: &Tables, ipam: &Ipam, vxlan: &VxlanIds) -> Vec<Finding> {
     for ((network, address), holder) in held {
         let known = ipam.owner(&network, address);
         // Services and nodes are about to lose addresses of a removed network.
-        if known != Some(holder) && networks.0.contains_key(&network) {
+        if known.is_none_or(|it| !is_same_holder(tables, it, holder))
+            && networks.0.contains_key(&network)
+        {
             findings.push(Finding::AddressForgotten { network, address, holder, known });
         }
     }

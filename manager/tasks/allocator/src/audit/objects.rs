@@ -185,7 +185,7 @@ impl<'a> Holders<'a> {
 
     fn hold(&mut self, network: NetworkId, address: IpAddr, owner: Owner) {
         let one = *self.held.entry((network, address)).or_insert(owner);
-        if one != owner {
+        if !is_same_holder(self.tables, one, owner) {
             self.findings.push(Finding::AddressTwice { network, address, one, other: owner });
         }
         if let Some(known) = self.networks.0.get(&network)
@@ -214,6 +214,13 @@ impl<'a> Holders<'a> {
             .get(network)
             .is_some_and(|known| !known.is_gone && !known.subnets.is_empty())
     }
+}
+
+/// Whether two owners are the same, or are tasks that may share a fixed address.
+pub(super) fn is_same_holder(tables: &Tables, one: Owner, other: Owner) -> bool {
+    let Owner::Task(id) = one else { return one == other };
+    let task = tables.get::<Task>(&id).filter(|task| !has_ended(task));
+    one == other || task.is_some_and(|task| crate::fixed::may_share(tables, task, other))
 }
 
 fn network_of(attachment: &NetworkAttachment) -> Option<NetworkId> {

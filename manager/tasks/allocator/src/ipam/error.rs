@@ -28,8 +28,8 @@ pub enum IpamError {
     },
     /// No block of the default pools is free.
     #[error(
-        "network {network}: no /{prefix} block of the default address pools {} is free; remove a network that is not \
-         needed, or name a subnet for this one",
+        "network {network}: no /{prefix} block of the default address pools {} is free of other networks and of the \
+         machines' routes; remove a network that is not needed, or name a subnet for this one",
         list(pools)
     )]
     DefaultPoolsExhausted {

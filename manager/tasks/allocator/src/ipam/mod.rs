@@ -10,6 +10,8 @@ mod bits;
 mod error;
 mod pools;
 mod range_set;
+mod reservations;
+mod routes;
 pub(super) mod serial;
 mod subnet;
 #[cfg(test)]
@@ -28,9 +30,10 @@ pub use self::{
     bits::Family,
     error::{IpamError, PoolsError},
     pools::DefaultPools,
+    routes::Routes,
     subnet::engine_load_balancer_address,
 };
-use self::{pools::AddressSpace, subnet::Addresses};
+use self::{pools::AddressSpace, reservations::Reservations, subnet::Addresses};
 
 /// The owner of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -109,6 +112,7 @@ pub struct Ipam {
     space: AddressSpace,
     networks: BTreeMap<NetworkId, Vec<Addresses>>,
     withheld: BTreeSet<IpAddr>,
+    reservations: Reservations,
 }
 
 impl Ipam {
@@ -118,12 +122,23 @@ impl Ipam {
             space: AddressSpace::new(pools),
             networks: BTreeMap::new(),
             withheld: BTreeSet::new(),
+            reservations: Reservations::default(),
         }
+    }
+
+    /// Sets the destinations of the machines' routes, which chosen subnets avoid.
+    pub fn avoid(&mut self, destinations: impl IntoIterator<Item = IpNet>) {
+        self.space.routes = Routes::new(&self.space.pools, destinations);
     }
 
     /// Sets the addresses that [`assign`](Self::assign) skips, also while they are free.
     pub fn withhold(&mut self, addresses: BTreeSet<IpAddr>) {
         self.withheld = addresses;
+    }
+
+    /// Sets the addresses that [`assign`](Self::assign) skips for the sake of a service.
+    pub fn reserve(&mut self, service: ServiceId, addresses: BTreeSet<(NetworkId, IpAddr)>) {
+        self.reservations.set(service, addresses);
     }
 
     /// Allocates the requested subnets. A request without a subnet, or no request, gets the next
@@ -193,7 +208,9 @@ impl Ipam {
         let wanted = |addresses: &Addresses| family.is_none_or(|f| f == addresses.family());
         let subnets = known_mut(&mut self.networks, network)?;
         let mut found = subnets.iter_mut().filter(|addresses| wanted(addresses));
-        if let Some(address) = found.find_map(|addresses| addresses.assign(owner, &self.withheld)) {
+        let is_skipped =
+            |address| self.withheld.contains(&address) || self.reservations.has(*network, address);
+        if let Some(address) = found.find_map(|addresses| addresses.assign(owner, is_skipped)) {
             return Ok(address);
         }
         let full: Vec<&Addresses> = subnets.iter().filter(|a| wanted(a)).collect();
@@ -256,6 +273,13 @@ impl Ipam {
         }
     }
 
+    /// Adds a further owner to an allocated address, which stays allocated until all its owners
+    /// have released it. Returns `None` if the address is free.
+    pub fn share(&mut self, network: &NetworkId, owner: Owner, address: IpAddr) -> Option<IpNet> {
+        let mut subnets = self.networks.get_mut(network)?.iter_mut();
+        subnets.find(|addresses| addresses.subnet.net.contains(&address))?.share(owner, address)
+    }
+
     /// Releases an address, if `owner` has it. Returns whether it did.
     pub fn release(&mut self, network: &NetworkId, owner: Owner, address: IpAddr) -> bool {
         let subnets = self.networks.get_mut(network).into_iter().flatten();
@@ -286,7 +310,7 @@ impl Ipam {
     }
 
     /// Returns all allocated addresses of a network, including gateways and reservations, ordered
-    /// by subnet and address.
+    /// by subnet and address. A shared address appears once for each owner.
     pub fn held(&self, network: &NetworkId) -> impl Iterator<Item = (IpAddr, Owner)> + '_ {
         self.networks.get(network).into_iter().flatten().flat_map(Addresses::held)
     }

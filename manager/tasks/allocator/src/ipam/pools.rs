@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use skep_objects::cluster::{DEFAULT_ADDRESS_POOL, DEFAULT_SUBNET_SIZE};
+use skep_objects::{
+    cluster::{DEFAULT_ADDRESS_POOL, DEFAULT_SUBNET_SIZE},
+    subnets::{automatic_pools, chosen_pools, overlap},
+};
 use skep_proto::ids::NetworkId;
 
 use super::{
-    Family, PoolsError,
+    Family, PoolsError, Routes,
     bits::{bounds, net_at},
     range_set::RangeSet,
 };
@@ -94,15 +97,38 @@ impl DefaultPools {
         self.subnet_prefix
     }
 
-    /// Returns the subnet for the ingress network of a new cluster, or `None` if an ordinary block
-    /// is just as large. The subnet lies at the end of the largest pool, because other networks get
-    /// blocks from the beginning, as do most networks outside the cluster.
-    pub fn ingress_subnet(&self) -> Option<IpNet> {
+    /// Returns whether the operator has chosen the pools.
+    pub(super) fn are_chosen(&self) -> bool {
+        !chosen_pools(&Vec::from_iter(self.pools.iter().map(IpNet::to_string))).is_empty()
+    }
+
+    /// Returns the pools to use when routes leave no room in one that Skep has chosen.
+    fn further_pools(&self, routes: &Routes) -> Vec<IpNet> {
+        match self.pools[..] {
+            [own] if routes.overlapping(&own).is_some() => {
+                automatic_pools().skip_while(|pool| *pool != own).skip(1).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the subnet that the first network would get. It is outside these pools if the routes
+    /// cover one that Skep has chosen.
+    pub fn first_block(&self, routes: Routes) -> Option<IpNet> {
+        let space = AddressSpace { routes, ..AddressSpace::new(self.clone()) };
+        space.next_block().map(|(block, _)| block)
+    }
+
+    /// Returns a large subnet for the ingress network of a new cluster, or `None` if an ordinary
+    /// block is just as large, or no such subnet is free. It lies near the end of the largest pool,
+    /// because other networks get blocks from the beginning, as do most networks outside the
+    /// cluster.
+    pub fn ingress_subnet(&self, routes: &Routes) -> Option<IpNet> {
         let pools = self.pools.iter().filter(|pool| Family::of(pool) == Family::V4);
         let pool = pools.min_by_key(|pool| pool.prefix_len())?;
         let prefix = (pool.prefix_len() + INGRESS_SHARE_BITS).max(INGRESS_PREFIX_MIN);
-        let is_larger = prefix < self.subnet_prefix;
-        is_larger.then(|| IpNet::new_assert(pool.broadcast(), prefix).trunc())
+        let parts = pool.subnets(prefix).ok().filter(|_| prefix < self.subnet_prefix)?;
+        parts.filter(|part| routes.overlapping(part).is_none()).last()
     }
 }
 
@@ -116,12 +142,15 @@ pub(super) struct AddressSpace {
     subnets: BTreeMap<(Family, u128), (IpNet, NetworkId)>,
     /// Index of the pool and number of the last allocated block.
     last_block: Option<(usize, u128)>,
+    /// No subnet that is chosen here overlaps one of these.
+    pub(super) routes: Routes,
 }
 
 impl AddressSpace {
     pub fn new(pools: DefaultPools) -> AddressSpace {
         let blocks = vec![RangeSet::default(); pools.pools.len()];
-        AddressSpace { pools, blocks, subnets: BTreeMap::new(), last_block: None }
+        let routes = Routes::default();
+        AddressSpace { pools, blocks, subnets: BTreeMap::new(), last_block: None, routes }
     }
 
     /// Returns an allocated subnet that overlaps `net`, and the network that owns it.
@@ -165,28 +194,56 @@ impl AddressSpace {
     /// removed network is reused as late as possible, while engines may still be removing the
     /// network. A new leader starts at the first block.
     pub fn assign_block(&mut self, network: NetworkId) -> Option<IpNet> {
-        let (pool, after) = self.last_block.map_or((0, 0), |(pool, number)| (pool, number + 1));
-        let ahead = (pool..self.blocks.len())
-            .find_map(|at| self.free_block(at, if at == pool { after } else { 0 }));
-        let (at, number) = ahead.or_else(|| (0..=pool).find_map(|at| self.free_block(at, 0)))?;
-        let block = self.block(at, number);
+        let (block, position) = self.next_block()?;
         // The block is free, so this succeeds.
         self.insert(block, network).ok()?;
-        self.last_block = Some((at, number));
+        self.last_block = position.or(self.last_block);
         Some(block)
+    }
+
+    /// Finds the next free block, with the index of its pool and its number. One of a further pool
+    /// has neither.
+    fn next_block(&self) -> Option<(IpNet, Option<(usize, u128)>)> {
+        let (pool, after) = self.last_block.map_or((0, 0), |(pool, number)| (pool, number + 1));
+        let ahead = (pool..self.blocks.len()).map(|at| (at, if at == pool { after } else { 0 }));
+        let starts = ahead.chain((0..=pool).map(|at| (at, 0)));
+        for avoided in self.routes.with_and_without_margin() {
+            let found = starts.clone().find_map(|(at, from)| self.free_block(at, from, &avoided));
+            if let Some((at, number)) = found {
+                return Some((self.block(at, number), Some((at, number))));
+            }
+        }
+
+        let further = self.pools.further_pools(&self.routes);
+        let size = further.first().map(|_| net_at(Family::V4, 0, self.pools.subnet_prefix))?;
+        Some((self.find_in(&further, &size, &[], &self.routes)?, None))
     }
 
     /// Finds the first free subnet in the pools that has the family and prefix length of `size`,
     /// and overlaps none of `others`.
     pub fn find_like(&self, size: &IpNet, others: &[IpNet]) -> Option<IpNet> {
+        let in_own = |avoided: Routes| self.find_in(&self.pools.pools, size, others, &avoided);
+        self.routes.with_and_without_margin().into_iter().find_map(in_own).or_else(|| {
+            self.find_in(&self.pools.further_pools(&self.routes), size, others, &self.routes)
+        })
+    }
+
+    fn find_in(
+        &self,
+        pools: &[IpNet],
+        size: &IpNet,
+        others: &[IpNet],
+        avoided: &Routes,
+    ) -> Option<IpNet> {
         let (family, prefix) = (Family::of(size), size.prefix_len());
         let fits = |pool: &&IpNet| Family::of(pool) == family && pool.prefix_len() <= prefix;
-        self.pools.pools.iter().filter(fits).find_map(|pool| {
+        pools.iter().filter(fits).find_map(|pool| {
             let (mut start, last) = bounds(pool);
             while start <= last {
                 let candidate = net_at(family, start, prefix);
                 let requested = others.iter().copied().find(|other| overlap(other, &candidate));
-                let Some(taken) = requested.or(self.overlapping(&candidate).map(|(net, _)| net))
+                let allocated = self.overlapping(&candidate).map(|(net, _)| net);
+                let Some(taken) = requested.or(allocated).or(avoided.overlapping(&candidate))
                 else {
                     return Some(candidate);
                 };
@@ -197,11 +254,17 @@ impl AddressSpace {
     }
 
     /// Finds the first block of pool `at`, starting at index `from`, that overlaps no allocated
-    /// subnet.
-    fn free_block(&self, at: usize, from: u128) -> Option<(usize, u128)> {
+    /// subnet and none of `avoided`.
+    fn free_block(&self, at: usize, mut from: u128, avoided: &Routes) -> Option<(usize, u128)> {
         let last = self.block_number(at, bounds(&self.pools.pools[at]).1);
-        let gap = (from <= last).then(|| self.blocks[at].first_gap(from, last))?;
-        gap.map(|number| (at, number))
+        while from <= last {
+            let number = self.blocks[at].first_gap(from, last)?;
+            let Some(range) = avoided.overlapping(&self.block(at, number)) else {
+                return Some((at, number));
+            };
+            from = self.blocks_of(at, &range)?.1.checked_add(1)?;
+        }
+        None
     }
 
     /// Returns the first and last block of pool `at` that the subnet overlaps.
@@ -233,10 +296,6 @@ impl AddressSpace {
     fn block_bits(&self, pool: &IpNet) -> u32 {
         u32::from(pool.max_prefix_len() - self.pools.subnet_prefix)
     }
-}
-
-fn overlap(one: &IpNet, other: &IpNet) -> bool {
-    one.contains(other) || other.contains(one)
 }
 
 #[cfg(test)]
@@ -307,7 +366,7 @@ mod tests {
             ("192.168.0.0/20 10.32.0.0/11 fd00::/8", 0, Some("10.63.224.0/19")),
             ("fd00::/8", 64, None),
         ] {
-            let found = pools(texts, size).unwrap().ingress_subnet();
+            let found = pools(texts, size).unwrap().ingress_subnet(&Routes::default());
             assert_eq!(found.map(|net| net.to_string()).as_deref(), expected, "{texts} {size}");
         }
     }

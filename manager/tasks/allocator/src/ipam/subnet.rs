@@ -1,9 +1,6 @@
 //! One subnet: its addresses and their owners.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
 use skep_proto::ids::NetworkId;
@@ -22,6 +19,8 @@ pub(super) struct Addresses {
     usable: (u128, u128),
     serial: SerialNumbers,
     held: BTreeMap<u128, Owner>,
+    /// The further owners of shared addresses, which are few.
+    shared: Vec<(u128, Owner)>,
 }
 
 impl Addresses {
@@ -46,7 +45,8 @@ impl Addresses {
         // A placeholder until the gateway is allocated.
         let subnet = Subnet { net, range, gateway: net.network() };
         let serial = SerialNumbers::new(first, last);
-        let mut addresses = Addresses { subnet, usable, serial, held: BTreeMap::new() };
+        let mut addresses =
+            Addresses { subnet, usable, serial, held: BTreeMap::new(), shared: Vec::new() };
         for reserved in request.reserved.iter().copied() {
             if !net.contains(&reserved) {
                 return Err(IpamError::ReservedOutside { network, address: reserved, subnet: net });
@@ -60,9 +60,7 @@ impl Addresses {
                 return Err(IpamError::GatewayOutside { network, gateway, subnet: net });
             }
             Some(gateway) => addresses.claim(network, Owner::Gateway, gateway)?,
-            None => {
-                addresses.assign(Owner::Gateway, &BTreeSet::new()).ok_or_else(|| too_small(net))?
-            }
+            None => addresses.assign(Owner::Gateway, |_| false).ok_or_else(|| too_small(net))?,
         };
         addresses.subnet.gateway = gateway.addr();
         if let Some(taken) = engine_load_balancer_address(&net, range.as_ref(), gateway.addr())
@@ -73,14 +71,12 @@ impl Addresses {
         Ok(addresses)
     }
 
-    /// Allocates the next free address that is not in `withheld` to `owner`.
-    pub fn assign(&mut self, owner: Owner, withheld: &BTreeSet<IpAddr>) -> Option<IpNet> {
+    /// Allocates the next free address that is not skipped to `owner`.
+    pub fn assign(&mut self, owner: Owner, is_skipped: impl Fn(IpAddr) -> bool) -> Option<IpNet> {
         let mut skipped = Vec::new();
         let found = loop {
             match self.serial.assign() {
-                Some(number) if withheld.contains(&address(self.family(), number)) => {
-                    skipped.push(number)
-                }
+                Some(number) if is_skipped(address(self.family(), number)) => skipped.push(number),
                 found => break found,
             }
         };
@@ -121,13 +117,27 @@ impl Addresses {
         Ok(self.with_prefix(address))
     }
 
-    /// Makes an address free that `owner` holds.
+    /// Adds a further owner to an allocated address.
+    pub fn share(&mut self, owner: Owner, address: IpAddr) -> Option<IpNet> {
+        let number = number(address);
+        if *self.held.get(&number)? != owner && !self.shared.contains(&(number, owner)) {
+            self.shared.push((number, owner));
+        }
+        Some(self.with_prefix(address))
+    }
+
+    /// Takes an address from `owner`. It is free afterwards, unless it has a further owner.
     pub fn release(&mut self, owner: Owner, address: IpAddr) -> bool {
         let number = number(address);
-        self.held.get(&number) == Some(&owner) && {
-            self.held.remove(&number);
-            self.serial.release(number)
+        if self.held.get(&number) != Some(&owner) {
+            return self.shared.extract_if(.., |it| *it == (number, owner)).count() > 0;
         }
+        if let Some((_, next)) = self.shared.extract_if(.., |it| it.0 == number).next() {
+            self.held.insert(number, next);
+            return true;
+        }
+        self.held.remove(&number);
+        self.serial.release(number)
     }
 
     /// Returns the owner of the address, if it is allocated.
@@ -137,7 +147,11 @@ impl Addresses {
 
     /// Returns all allocated addresses with their owners, in order.
     pub fn held(&self) -> impl Iterator<Item = (IpAddr, Owner)> + '_ {
-        self.held.iter().map(|(number, owner)| (address(self.family(), *number), *owner))
+        self.held.iter().flat_map(move |(number, first)| {
+            let further = self.shared.iter().filter(move |it| it.0 == *number).map(|it| it.1);
+            let address = address(self.family(), *number);
+            [*first].into_iter().chain(further).map(move |owner| (address, owner))
+        })
     }
 
     /// Returns how many of the subnet's addresses are used and free.

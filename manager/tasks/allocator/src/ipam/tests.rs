@@ -87,7 +87,7 @@ fn networks_get_the_subnets_that_they_name_or_a_free_block() {
         (
             "g",
             &["10.6.0.0/16", "-"],
-            "network g: no /24 block of the default address pools 10.0.0.0/22, 10.8.0.0/24 is free; remove a network \
+            "network g: no /24 block of the default address pools 10.0.0.0/22, 10.8.0.0/24 is free of other networks and of the machines' routes; remove a network \
              that is not needed, or name a subnet for this one",
         ),
         ("h", &["10.6.0.0/16"], "10.6.0.0/16>10.6.0.1"),

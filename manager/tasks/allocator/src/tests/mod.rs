@@ -2,11 +2,13 @@
 
 mod aborted_writes;
 mod blocked;
+mod fixed_addresses;
 mod history;
 mod networks;
 mod nodes;
 mod overlays;
 mod ports;
+mod routes;
 mod services;
 mod wakeups;
 

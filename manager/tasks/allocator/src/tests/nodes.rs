@@ -164,7 +164,8 @@ async fn ten_thousand_nodes_fit_into_the_ingress_network_of_a_new_cluster() {
     let running = Running::begin().await;
     running.settle().await;
     running.remove::<Network>("n-ingress").await;
-    let subnet = ipam::DefaultPools::default().ingress_subnet().unwrap().to_string();
+    let subnet =
+        ipam::DefaultPools::default().ingress_subnet(&ipam::Routes::default()).unwrap().to_string();
     let mut ingress = sized("large", &[&subnet]);
     ingress.spec.as_mut().unwrap().ingress = true;
     running.put(ingress).await;

@@ -11,7 +11,7 @@ const CONTAINERS: &str =
     "env -u DOCKER_HOST docker ps --quiet --filter name=traefik --filter name=wiki";
 
 /// Deploys a project with the site `NAME.example.org`, and these further labels.
-fn deploy(machine: &Machine, name: &str, ports: &str, labels: &str) {
+pub fn deploy(machine: &Machine, name: &str, ports: &str, labels: &str) {
     let file = format!(
         "services:
   web:

@@ -8,6 +8,7 @@ mod image_updates;
 mod isolation;
 pub mod lab;
 mod load;
+mod networks;
 mod one_machine;
 mod options;
 mod site;

@@ -1,14 +1,19 @@
-//! Requests to the kernel about the links, routes and rules of the task's network. The numbers and
-//! layouts are those of `rtnetlink(7)`.
+//! Requests to the kernel about the links, routes and rules of the caller's network namespace. The
+//! numbers and layouts are those of `rtnetlink(7)`.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::io;
 
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, recv, send, socket};
+use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketType, recv, send, socket};
 
 /// The flag of a request for all entries.
 pub const DUMP: u16 = 0x300;
 /// The flag of a request that adds an entry.
 pub const CREATE: u16 = 0x400;
+/// The flag of an attribute that contains others.
+pub const NESTED: u16 = 0x8000;
 const REQUEST_WITH_ACK: u16 = 1 | 4;
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
@@ -18,7 +23,17 @@ const DATAGRAM_BYTES_MAX: usize = 32 * 1024;
 
 /// Sends a request, and returns the body of each message of the response.
 pub fn request(kind: u16, flags: u16, body: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-    let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+    request_to(None, kind, flags, body)
+}
+
+/// Like [`request`], for a `protocol` other than that of links and routes.
+pub fn request_to(
+    protocol: Option<Protocol>,
+    kind: u16,
+    flags: u16,
+    body: &[u8],
+) -> io::Result<Vec<Vec<u8>>> {
+    let netlink = socket(AddressFamily::NETLINK, SocketType::RAW, protocol)?;
     let length = ((HEADER_BYTES + body.len()) as u32).to_ne_bytes();
     let (kind, flags) = (kind.to_ne_bytes(), (flags | REQUEST_WITH_ACK).to_ne_bytes());
     let sequence_and_port = [0; 8];

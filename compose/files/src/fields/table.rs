@@ -20,6 +20,7 @@ const BY_NAME: &str = "services on a network reach each other by name";
 const ALIASES: &str = "for another name, write networks.NETWORK.aliases";
 const COMPOSE_ONLY: &str = "used only by `docker compose`; has no effect";
 const SWARM_ADDRESSES: &str = "the swarm allocates task addresses";
+const FIXED_ADDRESS: &str = "use the name of the service, or deploy the project with 'skep up'";
 const GENERIC: &str = "for an NVIDIA GPU, advertise it as a generic resource of the node, and use deploy.resources.reservations.generic_resources";
 const NO_DEVICES: &str =
     "a task cannot open a device, not even a mounted one; deploy the project with 'skep up'";
@@ -165,8 +166,8 @@ pub const FIELDS: &[Field] = &[
     same("services.*.networks.*.driver_opts"),
     not("services.*.networks.*.gw_priority", UNSUPPORTED, ""),
     not("services.*.networks.*.interface_name", UNSUPPORTED, ""),
-    not("services.*.networks.*.ipv4_address", SWARM_ADDRESSES, "use the name of the service"),
-    not("services.*.networks.*.ipv6_address", SWARM_ADDRESSES, "use the name of the service"),
+    not("services.*.networks.*.ipv4_address", SWARM_ADDRESSES, FIXED_ADDRESS),
+    not("services.*.networks.*.ipv6_address", SWARM_ADDRESSES, FIXED_ADDRESS),
     not("services.*.networks.*.link_local_ips", SWARM_ADDRESSES, ""),
     not("services.*.networks.*.mac_address", SWARM_ADDRESSES, ""),
     not("services.*.networks.*.priority", UNSUPPORTED, ""),

@@ -27,6 +27,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 const CPU_LIMIT: &str = "a limit of CPUs";
+const FIXED: &str = "a [fixed address](../guides/networks.md#fixed-addresses), for one replica";
 const HELD: &str = "as under Compose, through a [holder](../guides/devices.md)";
 const ONLY_HOST: &str = "`host`, through a [holder](../guides/devices.md); others are refused";
 const WORDS: &str = "split into words as by Compose";
@@ -60,6 +61,8 @@ const TRANSLATED: &[(&str, &str)] = &[
         "services.*.network_mode",
         "`host`, `bridge`, `none` and [`service:NAME`](../guides/devices.md#a-vpn-and-its-guests); others are refused",
     ),
+    ("services.*.networks.*.ipv4_address", FIXED),
+    ("services.*.networks.*.ipv6_address", FIXED),
     ("services.*.pid", ONLY_HOST),
     ("services.*.ports", "also [on one address](../guides/networks.md#ports-on-one-address)"),
     ("services.*.ports.host_ip", "as in `ports`"),

@@ -26,6 +26,7 @@ use std::path::PathBuf;
 use skep_proto::swarmkit::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec};
 
 pub use dependencies::{Condition, Dependency};
+pub use networks::name as network_name;
 pub use stack::{Stack, external_name};
 
 use crate::{Error, Project, forms::Entry, tree::Node};

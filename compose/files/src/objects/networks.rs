@@ -47,6 +47,11 @@ fn named(stack: &Stack, key: &str, user: &Entry) -> Result<Name, Error> {
     }
 }
 
+/// Returns the name in the swarm of the network under `key`.
+pub fn name(stack: &Stack, key: &str, user: &Entry) -> Result<String, Error> {
+    Ok(named(stack, key, user)?.name)
+}
+
 /// Builds the network attachments of a service's tasks, sorted by network name.
 pub fn attachments(
     stack: &Stack,

@@ -87,10 +87,12 @@ pub fn adapt(
     Ok(())
 }
 
-/// Whether an adopted service has host ports, which keep IPv6 and the addresses of its clients.
+/// Whether a service has host ports, which keep IPv6 and the addresses of its clients. An adopted
+/// one has, and so has one in a project with fixed addresses.
 fn keeps_ports_of_compose(draft: &Draft, ports: &[(Entry, u32)], context: &Context) -> bool {
     let has_mode = ports.iter().any(|(entry, _)| entry.get("mode").is_some());
-    !context.adopted_containers(draft.name()).is_empty() && draft.is_single() && !has_mode
+    let is_adopted = !context.adopted_containers(draft.name()).is_empty();
+    (is_adopted || super::addresses::is_in_fixed_project(draft)) && draft.is_single() && !has_mode
 }
 
 /// Whether the file names the mode `vip` or `ingress`. Refuses it if no node has IPVS.

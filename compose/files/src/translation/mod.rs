@@ -5,10 +5,11 @@
 //! then make the final ones, and `starts`, `servers`, `payload_modes`, `updates` and `engines` add
 //! what a swarm needs to behave like Compose. `ipvs` and `traefik` adapt services to the swarm's
 //! kernels and to its proxy.
-//! `holders` stores the fields that a task cannot have.
+//! `holders` stores the fields that a task cannot have, and `addresses` the fixed addresses.
 //! `record` and `inputs` compare the project with its last deployment.
 //! `report` collects what each step has to say, so a user sees all causes at once.
 
+mod addresses;
 mod aliases;
 mod anonymous;
 mod binds;
@@ -358,10 +359,13 @@ impl ComposeProject {
         drafts.iter().for_each(|draft| volumes::check_replaced(draft, context, report));
 
         // Adapt the networks.
+        addresses::keep_subnets(&mut objects.networks, context);
+        addresses::fix(self, stack, &mut drafts, objects, context, report)?;
         aliases::add(&mut drafts, &objects.external_networks, context, report)?;
         networks::join_proxy(&mut drafts, objects, context, report);
         traefik::copy_labels(&mut drafts, context, report)?;
         ipvs::adapt(&mut drafts, objects, context, report)?;
+        drafts.iter_mut().for_each(addresses::resolve_to_tasks);
 
         // Keep services that share data on one node.
         groups::keep_on_adopted_machine(&mut drafts, context);

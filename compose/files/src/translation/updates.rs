@@ -56,6 +56,8 @@ fn obstacle(draft: &Draft) -> Option<String> {
         Some(format!("two tasks must not write to {}; add :ro if it is only read", mount.target))
     } else if draft.container.labels.contains_key(holder::LABEL) {
         Some("two tasks must not share its devices or its guests".into())
+    } else if draft.task.networks.iter().any(|network| !network.addresses.is_empty()) {
+        Some("two tasks cannot have its fixed address".into())
     } else if is_on_host {
         Some("two tasks cannot have one port of a node".into())
     } else if draft.task.placement.as_ref().is_some_and(|placement| placement.max_replicas > 0) {

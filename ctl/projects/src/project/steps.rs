@@ -23,7 +23,7 @@ use skep_records::image_updates::image_of;
 
 use super::{
     checkout,
-    handover::{Adoption, Machine, Planned, neighbours},
+    handover::{Adoption, LostSubnets, Machine, Planned, neighbours},
     host_names,
     images::{Images, PullPolicy},
     new_images, other_stacks, restarts,
@@ -73,6 +73,7 @@ pub struct ComposeOptions {
 pub struct Resolved {
     pub context: Context,
     images: Images,
+    lost_subnets: LostSubnets,
 }
 
 impl ComposeOptions {
@@ -97,9 +98,12 @@ impl ComposeOptions {
         project: &mut ComposeProject,
     ) -> Result<Resolved, Failure> {
         let mut context = self.check(connection, project, &sequence.rollout.messages).await?;
+        let machine = self.machine.as_ref();
+        let lost_subnets =
+            LostSubnets::take(connection, machine, project.name(), &mut context).await?;
         self.build(sequence, connection, project, &mut context).await?;
         let images = self.look_up_images(sequence, connection, project, &mut context).await?;
-        Ok(Resolved { context, images })
+        Ok(Resolved { context, images, lost_subnets })
     }
 
     /// Prints warnings that are no differences between a project under Compose and under Skep. An
@@ -264,7 +268,7 @@ impl ComposeOptions {
         sequence: &Sequence,
         connection: &Connection,
         project: &ComposeProject,
-        Resolved { context, images }: &mut Resolved,
+        Resolved { context, images, lost_subnets }: &mut Resolved,
     ) -> Result<Translation, Failure> {
         let (is_dry_run, messages) = (sequence.rollout.is_dry_run(), &sequence.rollout.messages);
         let mut translation = translate(project, context)?;
@@ -276,6 +280,7 @@ impl ComposeOptions {
             images.pin(&mut translation.objects, context).await;
         }
 
+        lost_subnets.report(&translation.objects, messages)?;
         translation.notes.extend(self.overridden(&translation));
         translation.notes.extend(
             restarts::finished(connection, project.name(), &translation.objects, context).await?,

@@ -1,5 +1,6 @@
 //! Compose projects, as `skep up` reads and translates them.
 
+mod addresses;
 mod adoption;
 mod bind_data;
 mod binds;

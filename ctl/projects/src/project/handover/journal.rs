@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, stored::all_done};
+use skep_proto::skep::project_record::adoption::Subnet;
 
 use super::{
     container::{Container, items, text},
     machine::Machine,
-    refusal,
+    refusal, subnets,
 };
 
 const LABEL: &str = "org.skep.journal";
@@ -77,6 +78,12 @@ impl Journal {
         self.containers.keys().all(|id| containers.iter().any(|it| it.id() == id))
     }
 
+    /// Returns the subnets of the project's bridges.
+    pub fn subnets(&self) -> Vec<Subnet> {
+        let bridges = self.networks.iter().filter(|network| network["Driver"] == "bridge");
+        bridges.flat_map(subnets::of_bridge).collect()
+    }
+
     pub fn has(&self, container: &Container) -> bool {
         self.containers.contains_key(container.id())
     }
@@ -85,8 +92,8 @@ impl Journal {
         self.containers.get(container.id()).is_some_and(|earlier| earlier.was_running)
     }
 
-    /// Stores the journal, stops the containers, and removes their networks, whose names the stack
-    /// needs.
+    /// Stores the journal, stops the containers, and removes their networks, whose names and subnets
+    /// the stack needs.
     pub async fn stop(
         &self,
         machine: &Machine,

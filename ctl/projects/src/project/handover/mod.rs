@@ -5,7 +5,7 @@
 //! 1. Compare what runs with what would replace it, before anything stops. `options` reads how the
 //!    project was started, `setup` and `compose_config` describe containers and services in one
 //!    form, and `differences` lists what would change. `images`, `own_files`, `neighbours`,
-//!    `labels` and `updaters` add what the settings of a container do not show.
+//!    `labels`, `subnets` and `updaters` add what the settings of a container do not show.
 //! 2. Data has one version, and moves whole. `copies` returns it, also after a failed adoption.
 
 mod adoption;
@@ -22,6 +22,8 @@ pub mod neighbours;
 pub mod options;
 mod own_files;
 mod setup;
+mod shared_bridge;
+mod subnets;
 mod updaters;
 mod way_back;
 
@@ -30,6 +32,7 @@ use skep_ctl_base::errors::{Failure, one_line};
 pub use self::{
     adoption::{Adoption, Consent, Leftovers, Planned},
     machine::Machine,
+    subnets::LostSubnets,
     way_back::WayBack,
 };
 

@@ -6,8 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_compose::{ComposeProject, Objects, shell_word};
-use skep_ctl_base::errors::{Failure, one_line};
+use skep_compose::{ComposeProject, Objects};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
 use skep_objects::{
     labels::{COMPOSE_PROJECT, STACK},
     volumes::mounts,
@@ -20,6 +23,8 @@ use super::{
     machine::Machine,
     refusal,
     setup::real_path,
+    shared_bridge::SharedBridge,
+    subnets::UsedRanges,
 };
 use crate::stack::RolloutOptions;
 
@@ -127,6 +132,7 @@ pub(super) fn overlap(first: &Path, second: &Path) -> bool {
 /// Refuses an adoption if the project shares a network that exists only on this machine, and prints
 /// the commands that replace it. `external` has the external networks of the file.
 pub(super) async fn check_networks(
+    connection: &Connection,
     machine: &Machine,
     stack: &str,
     external: &[String],
@@ -158,8 +164,10 @@ pub(super) async fn check_networks(
                 "{cause}; create it again with 'docker network create --scope swarm'"
             )));
         }
-        eprintln!("These commands replace the network by one of the swarm. No container restarts:");
-        for command in replacement(name, network["Internal"] == true, &members) {
+        let used = UsedRanges::read(connection, Some(machine)).await?;
+        let (effect, commands) = SharedBridge { network, members: &members }.replacement(&used)?;
+        eprintln!("These commands replace the network by one of the swarm. {}", one_line(&effect));
+        for command in commands {
             eprintln!("  {}", one_line(&command));
         }
         return Err(refusal(format!(
@@ -167,26 +175,6 @@ pub(super) async fn check_networks(
         )));
     }
     Ok(())
-}
-
-/// Returns the commands that move containers from a bridge to an overlay network of the same name.
-fn replacement(network: &str, is_internal: bool, members: &[&Container]) -> Vec<String> {
-    let name = shell_word(network);
-    let internal = if is_internal { " --internal" } else { "" };
-    let disconnect =
-        |member: &&Container| format!("docker network disconnect {name} {}", member.name());
-    let connect = |member: &&Container| {
-        let aliases = member.aliases_on(network).unwrap_or_default().into_iter();
-        let aliases = aliases.filter(|alias| *alias != member.name());
-        let options = String::from_iter(aliases.map(|it| format!(" --alias {}", shell_word(it))));
-        format!("docker network connect{options} {name} {}", member.name())
-    };
-
-    let mut commands = Vec::from_iter(members.iter().map(disconnect));
-    commands.push(format!("docker network rm {name}"));
-    commands.push(format!("skep network create --attachable{internal} {name}"));
-    commands.extend(members.iter().map(connect));
-    commands
 }
 
 /// Lists the cron jobs and units of this machine that name one of the containers, or that run

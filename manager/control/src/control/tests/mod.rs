@@ -6,6 +6,7 @@ mod bad_objects;
 mod bad_specs;
 mod clusters;
 mod extensions;
+mod fixed_addresses;
 mod malformed;
 mod networks;
 mod nodes;

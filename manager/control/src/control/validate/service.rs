@@ -1,7 +1,7 @@
 //! Services.
 
 use skep_cron::{Schedule, Window};
-use skep_objects::{labels, service::SPEC_BYTES_MAX, settings::ServiceSettings};
+use skep_objects::{fixed_addresses, labels, service::SPEC_BYTES_MAX, settings::ServiceSettings};
 use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
 use super::{
@@ -26,6 +26,7 @@ pub fn service_spec(spec: &Option<ServiceSpec>) -> Checked<&ServiceSpec> {
     endpoint_spec(spec.endpoint.as_ref())?;
     mode(spec)?;
     labels(spec)?;
+    fixed_addresses::check_one_task(spec).or_else(|why| refuse(why.to_string()))?;
     Ok(spec)
 }
 

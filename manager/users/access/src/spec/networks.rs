@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use skep_objects::{
     dns_names::{attachments, on_network},
+    labels::{self, RESERVED_ADDRESSES},
     project_networks, proxy,
     quote::bare,
 };
@@ -66,7 +67,8 @@ impl Checker<'_> {
                 "a driver option of a network attachment",
             )?;
             self.needs_feature(
-                !attachment.addresses.is_empty(),
+                !attachment.addresses.is_empty()
+                    || labels::text(spec, RESERVED_ADDRESSES).is_some(),
                 Feature::Subnets,
                 "an address of its own choice",
             )?;

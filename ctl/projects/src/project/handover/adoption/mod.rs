@@ -189,6 +189,7 @@ impl Adoption {
             id: self.journal.id,
             is_under_way: true,
             folder: Some(self.folder.clone()),
+            subnets: self.journal.subnets(),
             ..Default::default()
         };
         let mut host_names = BTreeMap::<String, HostNames>::new();

@@ -14,6 +14,7 @@ use skep_folder_copy::measure;
 use skep_objects::{
     autoscale::replicas,
     constraint::Constraints,
+    fixed_addresses,
     swarm_images::has_registry,
     volumes::{mounts, spec_name},
     warnings::replicas_on_one_volume,
@@ -38,7 +39,7 @@ use crate::{
         own_files::OwnFiles,
         refusal,
         setup::{Setup, Source, ports_of, real_path},
-        updaters,
+        subnets, updaters,
     },
     stack::{RolloutOptions, show},
 };
@@ -77,7 +78,13 @@ impl Adoption {
         let objects = &planned.translation.objects;
         let copied = Vec::from_iter(objects.seeds.iter().filter_map(|seed| seed.source.clone()));
         self.check_node(planned)?;
-        neighbours::check_networks(&self.machine, &self.stack, &objects.external_networks).await?;
+        neighbours::check_networks(
+            connection,
+            &self.machine,
+            &self.stack,
+            &objects.external_networks,
+        )
+        .await?;
         if !rollout.is_dry_run() {
             self.check_room(&copied)?;
         }
@@ -96,9 +103,15 @@ impl Adoption {
             planned.project.folder(),
             &self.containers,
         ));
+        differences.extend(subnets::users_of_gateways(&self.containers, &self.journal.subnets()));
         differences.extend(labels::of_older_manager(connection, &self.machine).await);
         differences.extend(updaters::differences(&self.machine.containers, &self.containers));
 
+        if objects.services.iter().any(|it| fixed_addresses::of(&it.spec).next().is_some()) {
+            rollout.messages.note(
+                "only containers reach the fixed addresses from now on; a program on the machine itself needs a published port",
+            );
+        }
         if planned.context.ipvs.nodes > 1 {
             let host = one_line(self.machine.hostname());
             eprintln!(

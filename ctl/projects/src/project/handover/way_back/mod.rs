@@ -5,7 +5,8 @@
 //! 2. Give Compose the images, and remove the stack. Named volumes and paths in place are
 //!    Compose's own, and need no copy.
 //! 3. Copy the volumes of the project's paths back into its folder.
-//! 4. Turn the shared `networks` that no service uses any more into bridges.
+//! 4. Turn the shared `networks` that no service uses any more into bridges, and give the
+//!    project's own `bridges` their subnets.
 //! 5. Let Compose create the containers. Give them their host names and anonymous volumes.
 //! 6. Remove the volumes that were copied, and start the containers, apart from those of scheduled
 //!    jobs and stopped services.
@@ -13,6 +14,7 @@
 //! The swarm has all data until step 6. So after a failure, the command can be repeated. `skep up`
 //! works too, unless a network was to be replaced.
 
+mod bridges;
 mod features;
 mod host_names;
 mod networks;
@@ -279,6 +281,7 @@ impl WayBack {
             network.replace(&session.connection, &self.machine).await?;
         }
         self.machine.wait_for_free_names(self.project.name()).await;
+        self.create_bridges().await?;
         reviewed.images.apply(&self.machine).await?;
         // Containers from an interrupted adoption refer to networks that are gone.
         self.compose.create(&reviewed.images.untagged).await?;

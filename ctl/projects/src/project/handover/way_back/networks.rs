@@ -2,7 +2,7 @@
 //!
 //! An adoption has the user replace a shared bridge by an overlay network, on which a container
 //! starts only while a manager answers. When the last service leaves that network, its containers
-//! move to a bridge of the same name. None of them restarts.
+//! move to a bridge of the same name and subnets. None of them restarts.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +19,10 @@ use skep_ctl_base::{
     stored::all_done,
 };
 use skep_ctl_operations::task;
-use skep_objects::{labels, service::networks, task::has_ended};
-use skep_proto::swarmkit::{Network, NetworkSpec, Service, Task, list_tasks_request::Filters};
+use skep_objects::{labels, service::networks, subnets::is_named, task::has_ended};
+use skep_proto::swarmkit::{
+    IpamConfig, Network, NetworkSpec, Service, Task, list_tasks_request::Filters,
+};
 use tokio::time::{Instant, sleep};
 
 use super::WayBack;
@@ -41,6 +43,9 @@ const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 pub struct SharedNetwork {
     pub name: String,
     is_internal: bool,
+    /// The subnets that the overlay network has asked for, as `IPAM.Config` of Docker's API.
+    #[serde(default)]
+    subnets: Vec<Value>,
     /// The ID of the overlay network.
     overlay_id: String,
     /// What each container asks of the network, by the ID of the container.
@@ -64,7 +69,7 @@ impl Display for Obstacle {
         match self {
             Obstacle::Service(name) => write!(out, "service {name} uses it"),
             Obstacle::OtherMachine => write!(out, "a container on another machine uses it"),
-            Obstacle::OwnSettings => write!(out, "it has a stack, a subnet or options of its own"),
+            Obstacle::OwnSettings => write!(out, "it has a stack, IPv6 or options of its own"),
             Obstacle::NamedById(name) => write!(out, "container {name} was created with its ID"),
         }
     }
@@ -114,6 +119,7 @@ impl WayBack {
                 planned.push(SharedNetwork {
                     name: name.to_owned(),
                     is_internal: spec.internal,
+                    subnets: subnets_of(network),
                     overlay_id: network.id.clone(),
                     members: earlier.map(|shared| shared.members).unwrap_or_default(),
                     is_kept: obstacle.is_some(),
@@ -155,8 +161,20 @@ fn has_own_settings(spec: &NetworkSpec) -> bool {
     !matches!(driver.name.as_str(), "" | "overlay")
         || !driver.options.is_empty()
         || spec.ipv6_enabled
-        || spec.ipam.as_ref().is_some_and(|ipam| !ipam.configs.is_empty())
         || spec.annotations.as_ref().is_some_and(|it| it.labels.contains_key(labels::STACK))
+}
+
+/// Returns the subnets that the spec of a network names, in the form of Docker's API.
+fn subnets_of(network: &Network) -> Vec<Value> {
+    let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
+    let named = configs.filter(|it| it.subnet.parse().is_ok_and(|net| is_named(network, &net)));
+    let config = |it: &IpamConfig| {
+        json!({
+            "Subnet": it.subnet, "Gateway": it.gateway, "IPRange": it.range,
+            "AuxiliaryAddresses": it.reserved,
+        })
+    };
+    named.map(config).collect()
 }
 
 /// Returns the containers on a network that are no tasks, also the stopped ones.
@@ -167,11 +185,13 @@ fn members<'c>(all: &'c [Container], network: &'c str) -> impl Iterator<Item = &
 impl SharedNetwork {
     fn add_members(&mut self, containers: &[Container]) {
         for member in members(containers, &self.name) {
-            // The address is left out, because the bridge has another subnet.
             let endpoint = &member.0["NetworkSettings"]["Networks"][&self.name];
             let fields = ["Links", "DriverOpts", "GwPriority"];
             let mut wanted = Value::from_iter(fields.map(|field| (field, endpoint[field].clone())));
             wanted["Aliases"] = json!(member.aliases_on(&self.name));
+            if !self.subnets.is_empty() {
+                wanted["IPAMConfig"] = endpoint["IPAMConfig"].clone();
+            }
             self.members.insert(member.id().to_owned(), wanted);
         }
     }
@@ -192,7 +212,7 @@ impl SharedNetwork {
         if !moved.is_empty() {
             let names = Vec::from_iter(moved.iter().map(|one| one.name())).join(", ");
             line += &format!(
-                "; these containers get new addresses on it, without a restart, and lose it for some seconds: {names}"
+                "; these containers move without a restart, and lose it for some seconds: {names}"
             );
         }
         note(&line);
@@ -245,6 +265,7 @@ impl SharedNetwork {
             // Without `CheckDuplicate`, an engine before version 25 accepts a name twice.
             let settings = json!({
                 "Name": name, "Driver": "bridge", "Internal": self.is_internal, "CheckDuplicate": true,
+                "IPAM": { "Driver": "default", "Config": self.subnets },
             });
             engine.post("networks/create", &settings).await
         };
@@ -286,7 +307,7 @@ fn note(text: &str) {
 #[cfg(test)]
 mod tests {
     use skep_proto::swarmkit::{
-        Annotations, Driver, IpamOptions, NetworkAttachmentConfig, ServiceSpec, TaskSpec,
+        Annotations, Driver, NetworkAttachmentConfig, ServiceSpec, TaskSpec,
     };
 
     use super::*;
@@ -339,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_network_with_settings_of_its_own_was_no_bridge() {
-        let changes: [fn(&mut NetworkSpec); 5] = [
+        let changes: [fn(&mut NetworkSpec); 4] = [
             |spec| spec.ipv6_enabled = true,
             |spec| {
                 spec.driver_config = Some(Driver { name: "macvlan".into(), ..Driver::default() })
@@ -347,9 +368,6 @@ mod tests {
             |spec| {
                 let options = [("encrypted".to_owned(), String::new())].into();
                 spec.driver_config = Some(Driver { name: "overlay".into(), options });
-            },
-            |spec| {
-                spec.ipam = Some(IpamOptions { driver: None, configs: vec![Default::default()] })
             },
             |spec| {
                 let stack = [(labels::STACK.to_owned(), "edge".to_owned())];
@@ -369,6 +387,7 @@ mod tests {
             let mut shared = SharedNetwork {
                 name: "proxy".into(),
                 is_internal: false,
+                subnets: Vec::new(),
                 overlay_id: "id".into(),
                 members: BTreeMap::new(),
                 is_kept: false,

@@ -1,5 +1,6 @@
 //! `skep up --adopt` and `skep down --to-compose`, with a real engine and Docker Compose.
 
+mod addresses;
 mod differential;
 mod interruptions;
 mod names;

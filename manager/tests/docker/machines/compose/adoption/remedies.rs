@@ -105,10 +105,11 @@ async fn files_outside_volumes_are_never_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shared_network_is_replaced_without_a_restart_of_the_neighbour() {
     let Some(machine) = &machine().await else { return };
-    let proxy =
-        Project::start(machine, "proxy", "networks: [front]", "networks: {front: {name: front}}");
+    let own = "networks: {front: {name: front, ipam: {config: [subnet: 172.29.0.0/24]}}}";
+    let proxy = Project::start(machine, "proxy", "networks: [front]", own);
     let external = "networks: {front: {name: front, external: true}}";
-    let site = Project::start(machine, "site", "networks: {front: {aliases: [site]}}", external);
+    let fields = "networks: {front: {aliases: [site], ipv4_address: 172.29.0.3}}";
+    let site = Project::start(machine, "site", fields, external);
     let reaches = |name: &str| {
         let request =
             format!("docker exec proxy-web-1 wget -qO /dev/null {name}/sh && echo reached");
@@ -116,19 +117,29 @@ async fn a_shared_network_is_replaced_without_a_restart_of_the_neighbour() {
     };
 
     proxy.refuses(ADOPT, "container site-web-1 uses it too");
+    let addresses =
+        "docker inspect -f '{{.NetworkSettings.Networks.front.IPAddress}}' {proxy,site}-web-1";
+    let before = site.sh(addresses);
     let said = machine.try_sh(&site.line(ADOPT)).1;
     let commands = Vec::from_iter(said.lines().filter(|line| line.starts_with("  ")));
     site.sh(&commands.join("\n"));
+    assert_eq!(site.sh(addresses), before, "a proxy may remember them");
     reaches("site");
+    site.sh("docker restart proxy-web-1; docker compose up -d --force-recreate");
+    reaches("site");
+    reaches("172.29.0.3");
     site.sh(ADOPT);
     reaches("site");
     reaches("site-web-1");
+    reaches("172.29.0.3");
 
     proxy.save("networks: [front]", external);
     proxy.sh(ADOPT);
     site.sh("skep down --to-compose");
     proxy.sh("skep down --to-compose");
     reaches("site");
+    reaches("172.29.0.3");
+    assert_eq!(site.sh("docker network inspect -f '{{.Driver}}' front"), "bridge");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,93 @@
+//! An adopted project keeps its subnets and its fixed addresses.
+
+use std::fs;
+
+use crate::docker::machines::{
+    machine::{IMAGE, Machine},
+    volumes::form_swarm,
+};
+
+/// The first subnet that an engine chooses for a network, and so for `docker_gwbridge`.
+const FIRST_SUBNET: &str = "172.18.0.0/16";
+
+/// `db` starts first, so its node would get the address of `dns`. That service answers with its
+/// release, and with both addresses of the connection.
+fn file() -> String {
+    format!(
+        r#"x-all: &all
+  image: {IMAGE}
+  command: httpd -f -h /bin
+  stop_signal: KILL
+  restart: always
+  deploy: {{update_config: {{monitor: 100ms}}}}
+services:
+  db: {{<<: *all, networks: [lan, one, two]}}
+  dns:
+    <<: *all
+    command: [nc, -ll, -p, '53', -e, sh, -c, 'echo ${{RELEASE:-1}} $$(netstat -tn | grep ESTAB)']
+    depends_on: [db]
+    networks: {{lan: {{ipv4_address: 172.22.1.3}}}}
+  web: {{<<: *all, depends_on: [dns], networks: {{lan: {{ipv4_address: 172.22.1.4}}}}}}
+networks:
+  one:
+  two:
+  lan: {{ipam: {{config: [subnet: 172.22.1.0/24]}}}}
+"#
+    )
+}
+
+fn line(line: &str) -> String {
+    let line = line.replace("docker compose", "docker-compose --progress quiet");
+    format!("cd shop; unset DOCKER_HOST; export SKEP_RESOLVE_IMAGE=never; set -e; {line}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fixed_addresses_and_subnets_stay_from_the_adoption_to_the_way_back() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let [manager, worker] = &machines[..] else { unreachable!() };
+    let sh = |text: &str| manager.sh(&line(text));
+    let subnet = |name: &str| {
+        sh(&format!("docker network inspect -f '{{{{(index .IPAM.Config 0).Subnet}}}}' {name}"))
+    };
+    let answers = |release: u8| {
+        let web = "$(docker ps -q -f label=com.docker.compose.service=web)";
+        let request = format!("docker exec {web} sh -c 'sleep 0.3 | nc -w 1 dns 53'");
+        let said = manager.sh_until(&line(&request), &format!("{release} tcp"));
+        assert!(said.contains("172.22.1.3:53 ") && said.contains("172.22.1.4:"), "{said}");
+    };
+    manager.sh("mkdir shop");
+    fs::write(manager.host().lib_dir().join("shop/compose.yaml"), file()).unwrap();
+    sh("docker compose up -d");
+    let mut names = ["shop_one", "shop_two"];
+    names.sort_by_key(|name| subnet(name) != FIRST_SUBNET);
+    let [lost, kept] = names;
+    let before = subnet(kept);
+    form_swarm(&machines);
+    answers(1);
+
+    let warning =
+        format!("{lost}: it would lose its subnet {FIRST_SUBNET}, because docker_gwbridge");
+    manager.sh_until(&line("skep up --adopt --dry-run || true"), &warning);
+    manager.refuses(&line("skep up --adopt --quiet"), 1, &warning);
+    sh("skep up --adopt --quiet --yes");
+    answers(1);
+    assert_eq!(subnet(kept), before);
+
+    // The update goes through Docker's API, which has no field for the address.
+    let [here, there] = [manager, worker].map(|it| format!("node.hostname=={}", it.sh("hostname")));
+    let options = format!("--constraint-rm {here} --constraint-add {there}");
+    manager.sh(&format!("docker service update --quiet {options} shop_dns"));
+    worker.sh_until("unset DOCKER_HOST; docker ps", "shop_dns");
+    answers(1);
+
+    let said = sh("RELEASE=2 skep up --quiet");
+    assert!(!said.contains("Warning"), "{said}");
+    answers(2);
+    sh("skep stack rollback --quiet shop");
+    answers(1);
+    manager.refuses("skep service scale shop_dns=2", 1, "run one replica");
+
+    sh("skep down --to-compose; docker compose up -d");
+    answers(1);
+    assert_eq!(subnet(kept), before);
+}

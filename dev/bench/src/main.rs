@@ -24,6 +24,7 @@ mod manager;
 mod nomad;
 mod objects;
 mod output;
+mod ports;
 mod process;
 mod samples;
 mod scale;
@@ -76,6 +77,8 @@ enum Command {
     Exec(exec::Exec),
     /// Compare a task with a holder to a plain one, on a real engine; needs root
     Holder(holder::Holder),
+    /// Compare a port on one address with one of Docker, on a real engine; needs root
+    Ports(ports::Ports),
     /// Compare moves of volumes with rsync, on real engines; needs root
     Volumes(volumes::Volumes),
     /// Compare backups of PostgreSQL with restic by hand, on real engines and MinIO; needs root
@@ -90,6 +93,9 @@ enum Command {
     Kv(kv::Kv),
     /// Run the mixed load that profile-guided optimization is trained on
     Train(train::Train),
+    /// Run the server or a client of `ports`
+    #[command(hide = true, subcommand)]
+    PortPeer(ports::Peer),
     /// Run the simulated workers of `scale`
     #[command(hide = true)]
     Workers(scale::Workers),
@@ -110,6 +116,8 @@ async fn main() -> ExitCode {
             Command::DockerApi(docker_api) => docker_api.run().await,
             Command::Commands(commands) => commands.run().await,
             Command::Holder(holder) => tokio::task::spawn_blocking(|| holder.run()).await?,
+            Command::Ports(ports) => tokio::task::spawn_blocking(|| ports.run()).await?,
+            Command::PortPeer(peer) => tokio::task::spawn_blocking(|| peer.run()).await?,
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Backups(backups) => tokio::task::spawn_blocking(|| backups.run()).await?,

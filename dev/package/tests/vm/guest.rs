@@ -2,12 +2,12 @@
 //! anything else.
 
 use std::{
-    cell::Cell,
     env,
     fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -49,7 +49,7 @@ pub struct Lab {
     host: NetworkHost,
     cache: PathBuf,
     started: Instant,
-    has_failed: Cell<bool>,
+    has_failed: AtomicBool,
     subnet: Subnet,
     sockets: TempDir,
 }
@@ -69,7 +69,7 @@ impl Lab {
             host,
             cache,
             started: Instant::now(),
-            has_failed: Cell::new(false),
+            has_failed: AtomicBool::new(false),
             subnet,
             sockets,
         }
@@ -141,7 +141,7 @@ impl Lab {
     /// Ends the guests. Fails if the test continued after a failure.
     pub fn finish(self) {
         self.subnet.remove().unwrap();
-        assert!(!self.has_failed.get(), "see the failures above");
+        assert!(!self.has_failed.into_inner(), "see the failures above");
     }
 }
 
@@ -248,7 +248,7 @@ impl Guest<'_> {
             .unwrap_or_else(|error| error);
         let message = format!("FAILED on {}: {error}\n{log}", self.name);
         assert!(env::var_os("SKEP_TEST_VM_PAUSE").is_some(), "{message}");
-        self.lab.has_failed.set(true);
+        self.lab.has_failed.store(true, Ordering::Relaxed);
         let marker = self.lab.cache.join(format!("{}.paused", self.lab.name));
         fs::write(&marker, "").unwrap();
         println!("{message}\nTo log in: {:?}\nTo continue: rm {}", self.ssh(), marker.display());

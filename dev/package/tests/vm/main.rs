@@ -3,6 +3,7 @@
 
 mod application;
 mod encryption;
+mod firewalls;
 mod guest;
 mod holders;
 mod over_ssh;

@@ -5,6 +5,7 @@ set -eu
 packages=systemd-sysv,dbus,udev,kmod,docker.io,docker-cli,iproute2,iptables,busybox-static,curl,sudo
 packages=$packages,openssh-server,openssh-client,initramfs-tools,linux-image-cloud-amd64
 packages=$packages,docker-buildx,docker-compose,restic,apt-utils
+packages=$packages,nftables,ufw,firewalld,libpam-systemd
 if [ "$(cat packages 2> /dev/null)" != "$packages" ]; then
     # shellcheck disable=SC2016 # apt expands it.
     mirror=${SKEP_TEST_DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)}
@@ -31,6 +32,9 @@ rm -f root/etc/hostname root/var/cache/apt/archives/*.deb
 # The address comes from ip= on the kernel's command line.
 chroot root systemctl enable systemd-networkd systemd-network-generator
 chroot root systemctl mask apt-daily.timer apt-daily-upgrade.timer systemd-networkd-wait-online.service
+# A test starts the firewall that it needs. firewalld depends on the PAM module, which slows logins.
+chroot root systemctl disable firewalld ufw
+sed -i /pam_systemd/d root/etc/pam.d/common-session
 chroot root sh -c 'id alice || useradd --create-home --groups docker alice'
 echo 'alice ALL=(ALL) NOPASSWD: ALL' > root/etc/sudoers.d/alice
 

@@ -60,11 +60,15 @@ fn has_same_inputs(one: &ProjectRecord, other: &ProjectRecord) -> bool {
     values(one) == values(other)
 }
 
-/// Removes the record with the stack's history, unless the project has left data.
+/// Removes the record with the stack's history, unless the project has left data, or has subnets
+/// that its next deployment needs.
 pub(crate) fn removal(tables: &Tables, stack: &str) -> Result<Option<Write>, Refused> {
-    let has_data =
-        |record: ProjectRecord| !record.mounts.is_empty() || !record.external_volumes.is_empty();
-    if projects::record(tables, stack)?.is_some_and(has_data) {
+    let is_needed = |record: ProjectRecord| {
+        !record.mounts.is_empty()
+            || !record.external_volumes.is_empty()
+            || record.adoption.is_some_and(|adoption| !adoption.subnets.is_empty())
+    };
+    if projects::record(tables, stack)?.is_some_and(is_needed) {
         return Ok(None);
     }
     Ok(skep_records::remove::<ProjectRecord>(tables, &[stack]).map(Write::Resource))

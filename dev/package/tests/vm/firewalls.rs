@@ -20,9 +20,11 @@ const ENGINE_RULES: &str = "iptables-save | grep -e --bytecode | sort";
 
 /// The commands that turn each firewall on, with the swarm's ports. Docker looks for firewalld only
 /// when it starts. An emulated firewalld reloads for 20 s, in which it would drop the engines'
-/// gossip; accepting all packets meanwhile also hides no leak.
+/// gossip; accepting all packets meanwhile also hides no leak. This firewalld flushes iptables
+/// only if it has a direct rule.
 const FIREWALLD: &str = "firewall-offline-cmd --add-protocol=esp; firewall-offline-cmd \
     --add-port=2377/tcp --add-port=7946/tcp --add-port=7946/udp --add-port=4789/udp
+    firewall-offline-cmd --direct --add-rule ipv4 filter INPUT 0 -p tcp --dport 22 -j ACCEPT
     sed -i 's/^ReloadPolicy=.*/ReloadPolicy=ACCEPT/' /etc/firewalld/firewalld.conf
     systemctl start firewalld; systemctl restart docker";
 const UFW: &str = "ufw allow 22,2377,7946/tcp; ufw allow 4789,7946/udp
@@ -48,7 +50,8 @@ fn reloads_leave_no_payload_readable_and_no_port_closed() {
     });
 
     lab.step("swarm");
-    one.run("skep swarm init --advertise-addr 203.0.113.1 --dispatcher-heartbeat 60s");
+    // An emulated ufw drops all packets for 20 s. A heartbeat in that time would cost the task.
+    one.run("skep swarm init --advertise-addr 203.0.113.1 --dispatcher-heartbeat 2h");
     let token = one.run("skep swarm join-token --quiet worker");
     two.run(&format!("skep swarm join --token {token} 203.0.113.1:2377"));
     one.run("skep docker-context enable");
@@ -71,6 +74,7 @@ fn reloads_leave_no_payload_readable_and_no_port_closed() {
         lab.step("a reload without skepd");
         on_both(&sides, |side| drop(side.guest.run("systemctl stop skepd.socket skepd")));
         reload(&sides);
+        one.expect(&format!("{ENGINE_RULES} | wc -l"), "0");
         on_both(&sides, |side| {
             side.guest.run("systemctl start skepd");
             side.guest.wait_for("nft list tables | grep -c skep-encryption", "2");

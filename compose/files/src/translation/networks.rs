@@ -257,11 +257,7 @@ fn network_for_sites(
         return Some(proxy::STACK.to_owned());
     }
 
-    let command = match count {
-        0 => "'skep proxy enable'".to_owned(),
-        _ => format!("'skep proxy enable --projects {}'", proxy::PROJECTS_MAX.min(2 * count)),
-    };
-    let advice = format!("an administrator runs {command}, which restarts it");
+    let advice = proxy::advice_for_network(*count);
     let what = "the proxy has no free network for this project";
     if had_site {
         report.warn(entry, format!("{what}, so other sites can still reach this one"), advice);

@@ -92,8 +92,8 @@ impl Journal {
         self.containers.get(container.id()).is_some_and(|earlier| earlier.was_running)
     }
 
-    /// Stores the journal, stops the containers, and removes their networks, whose names and subnets
-    /// the stack needs.
+    /// Stores the journal, stops the containers, and removes their networks, whose names and
+    /// subnets the stack needs.
     pub async fn stop(
         &self,
         machine: &Machine,

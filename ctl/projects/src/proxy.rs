@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
+use skep_client::machines::StoredNodes as _;
 use skep_compose::ProxyFile;
 use skep_ctl_base::{
     connect::Connection,
@@ -19,17 +20,27 @@ use skep_objects::{
     auto_update::schedule_in,
     https::router_names,
     labels::{self, AUTO_UPDATE},
+    node::{is_engine, skep_version},
     overlay::MTU_OPTION,
-    ports,
+    ports, project_networks,
     proxy::{self, ProxySettings, SERVICE, STACK},
     service::networks,
 };
-use skep_proto::swarmkit::{Network, Service, ServiceSpec, port_config::Protocol};
+use skep_proto::{
+    swarmkit::{
+        Network, Node, NodeRole, Service, ServiceSpec, list_nodes_request::Filters,
+        port_config::Protocol,
+    },
+    version::Release,
+};
 
 use crate::{
     sequence::Sequence,
     stack::{RolloutOptions, StackOptions, files::Files},
 };
+
+/// The first release whose leader adds networks to the proxy.
+const FIRST_WITH_GROWTH: Release = Release { major: 0, minor: 9 };
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -143,7 +154,7 @@ impl Config {
 }
 
 impl Enable {
-    async fn run(self, mut session: Session) -> Result<(), Failure> {
+    async fn run(mut self, mut session: Session) -> Result<(), Failure> {
         let connection = session.connection.clone();
         let is_dry_run = self.rollout.is_dry_run();
         let current = named::<Service>(&connection, SERVICE).await?;
@@ -157,6 +168,15 @@ impl Enable {
             None => check_ports(&connection).await?,
         }
         let deployed = current.as_ref().and_then(|current| proxy::projects(current.spec.as_ref()?));
+        let least = networks_to_name(&connection).await?;
+        if self.stack.projects.is_some_and(|count| count < least) {
+            return Err(Failure::Invalid(format!(
+                "a project may be on any of the proxy's {least} networks, so --projects can be lower only when all managers are upgraded"
+            )));
+        }
+        if least > deployed.unwrap_or(ProxySettings::default().projects) {
+            self.stack.projects.get_or_insert(least);
+        }
         if !self.account.is_given() {
             warn_without_account(&connection).await?;
         } else if !is_dry_run {
@@ -181,6 +201,23 @@ impl Enable {
         }
         Ok(())
     }
+}
+
+/// Returns how many networks for projects the proxy's spec must name. A leader of 0.8 puts the
+/// proxy on no others.
+async fn networks_to_name(mut connection: &Connection) -> Result<u32, Failure> {
+    let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
+    let is_older = |manager: &Node| {
+        let release = skep_version(manager).and_then(Release::parse);
+        is_engine(manager) || release.is_some_and(|release| release < FIRST_WITH_GROWTH)
+    };
+    // A deployer may not list nodes.
+    if connection.list_stored(filters).await.is_ok_and(|all| !all.iter().any(is_older)) {
+        return Ok(0);
+    }
+    let networks = Network::list(connection, Selection::default()).await;
+    let networks = networks.map_err(Failure::call("list networks"))?;
+    Ok(networks.iter().filter_map(|it| project_networks::number(&it.name())).max().unwrap_or(0))
 }
 
 /// Returns the MTU with which the shared network was created. The others get it too.

@@ -181,7 +181,7 @@ fn refused(error: StoreError) -> Status {
 mod tests {
     use rand::{SeedableRng as _, rngs::StdRng};
     use skep_api::{Caller, CallerKind};
-    use skep_proto::swarmkit::NetworkSpec;
+    use skep_proto::swarmkit::{Annotations, NetworkSpec, TaskState, task_spec::Runtime};
     use skep_store::solo::{Solo, lead_alone};
     use tonic::Code;
 
@@ -319,7 +319,13 @@ mod tests {
         let ids = (0..ATTACHMENTS_PER_NODE_MAX).map(|n| format!("a{n}").parse::<Id>().unwrap());
         let made = h.store.batch(ids, |tx, id| {
             let node = "node-1".parse().unwrap();
-            tx.create(attachment(id, node, Default::default(), String::new(), tx.now()))
+            tx.create(attachment(
+                id.to_string(),
+                node.to_string(),
+                Default::default(),
+                String::new(),
+                tx.now(),
+            ))
         });
         assert!(made.await.iter().all(Result::is_ok));
         assert_eq!(says(h.attach("node-1", "open").await).0, Code::ResourceExhausted);

@@ -26,14 +26,19 @@ pub fn name(number: u32) -> String {
 
 /// Returns whether this is the name of a project network: the reserved prefix followed by a number.
 pub fn is_name(name: &str) -> bool {
-    name.strip_prefix(PREFIX).is_some_and(|number| number.parse::<u32>().is_ok())
+    number(name).is_some()
+}
+
+/// Returns the number in such a name.
+pub fn number(name: &str) -> Option<u32> {
+    name.strip_prefix(PREFIX)?.parse().ok()
 }
 
 /// Returns all such networks, by their number.
 pub fn all(tables: &Tables) -> Vec<&Network> {
     let found = tables.find::<Network>(By::NamePrefix(PREFIX.to_owned())).map(|it| &**it);
     let mut all = Vec::from_iter(found.filter(|network| is_name(names::network(network))));
-    all.sort_by_key(|network| (names::network(network).len(), names::network(network)));
+    all.sort_by_key(|network| number(names::network(network)));
     all
 }
 

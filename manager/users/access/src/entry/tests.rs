@@ -140,6 +140,7 @@ fn each_command_that_names_a_container_is_known() {
         // Entry::Dump
         "skep.v1.ResticCommand.container_id",
         // The proxy, which only administrators deploy. No user's command reaches it.
+        "skep.v1.LateNetwork.container_id",
         "skep.v1.ProxyCommand.checked_container_id",
         "skep.v1.ProxyCommand.container_ids",
     ];

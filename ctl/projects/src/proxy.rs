@@ -20,27 +20,21 @@ use skep_objects::{
     auto_update::schedule_in,
     https::router_names,
     labels::{self, AUTO_UPDATE},
-    node::{is_engine, skep_version},
+    node::is_up_to_date,
     overlay::MTU_OPTION,
     ports, project_networks,
     proxy::{self, ProxySettings, SERVICE, STACK},
     service::networks,
 };
-use skep_proto::{
-    swarmkit::{
-        Network, Node, NodeRole, Service, ServiceSpec, list_nodes_request::Filters,
-        port_config::Protocol,
-    },
-    version::Release,
+use skep_proto::swarmkit::{
+    Network, Node, NodeRole, Service, ServiceSpec, list_nodes_request::Filters,
+    port_config::Protocol,
 };
 
 use crate::{
     sequence::Sequence,
     stack::{RolloutOptions, StackOptions, files::Files},
 };
-
-/// The first release whose leader adds networks to the proxy.
-const FIRST_WITH_GROWTH: Release = Release { major: 0, minor: 9 };
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -207,12 +201,8 @@ impl Enable {
 /// proxy on no others.
 async fn networks_to_name(mut connection: &Connection) -> Result<u32, Failure> {
     let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
-    let is_older = |manager: &Node| {
-        let release = skep_version(manager).and_then(Release::parse);
-        is_engine(manager) || release.is_some_and(|release| release < FIRST_WITH_GROWTH)
-    };
     // A deployer may not list nodes.
-    if connection.list_stored(filters).await.is_ok_and(|all| !all.iter().any(is_older)) {
+    if connection.list_stored(filters).await.is_ok_and(|all| all.iter().all(is_up_to_date)) {
         return Ok(0);
     }
     let networks = Network::list(connection, Selection::default()).await;

@@ -27,8 +27,7 @@ use skep_objects::{
     service::networks,
 };
 use skep_proto::swarmkit::{
-    Network, Node, NodeRole, Service, ServiceSpec, list_nodes_request::Filters,
-    port_config::Protocol,
+    Network, NodeRole, Service, ServiceSpec, list_nodes_request::Filters, port_config::Protocol,
 };
 
 use crate::{

@@ -318,7 +318,7 @@ mod tests {
         let h = Harness::new().await;
         let ids = (0..ATTACHMENTS_PER_NODE_MAX).map(|n| format!("a{n}").parse::<Id>().unwrap());
         let made = h.store.batch(ids, |tx, id| {
-            let node = "node-1".parse().unwrap();
+            let node = "node-1";
             tx.create(attachment(
                 id.to_string(),
                 node.to_string(),

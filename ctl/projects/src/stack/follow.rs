@@ -435,7 +435,11 @@ fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failu
         output.line(format!("Creating network {}", one_line(name)))?;
     }
     if !for_projects.is_empty() {
-        output.line(format!("Creating {} networks for projects", for_projects.len()))?;
+        output.line(format!(
+            "Creating {} network{} for projects",
+            for_projects.len(),
+            if for_projects.len() == 1 { "" } else { "s" }
+        ))?;
     }
 
     let changed = plan.payloads.iter().filter(|change| change.new.is_some()).count();

@@ -6,14 +6,16 @@ use skep_docker_json::LOCAL_PLUGIN_LABEL;
 use skep_objects::{
     encryption,
     network::{PREDEFINED_LABEL, ingress, is_ingress},
+    project_networks, proxy,
     service::spec_needs_ingress,
+    task::has_ended,
 };
 use skep_proto::{
     ids::NetworkId,
     swarmkit::{
         CreateNetworkRequest, CreateNetworkResponse, GetNetworkRequest, GetNetworkResponse,
         ListNetworksRequest, ListNetworksResponse, Network, NetworkSpec, RemoveNetworkRequest,
-        RemoveNetworkResponse, Service,
+        RemoveNetworkResponse, Service, Task,
     },
 };
 use skep_store::{By, Kind, Object, Tables, Tx, View};
@@ -150,12 +152,33 @@ fn removable(tx: &Tx, network: &Network, id: NetworkId) -> Result<(), ControlErr
             )));
         }
     }
+    // A new network of that name would not be set up on a node that still has this one.
+    if has_unnamed_proxy(tx, network) {
+        return Err(ControlError::Precondition(format!("network {name} is in use by the proxy")));
+    }
     match usage::users(tx, By::ReferencedNetwork(id)) {
         Some(users) => {
             Err(ControlError::Precondition(format!("network {name} is in use by {users}")))
         }
         None => Ok(()),
     }
+}
+
+/// Returns whether a task of the proxy is on the network, although its spec does not name it. All
+/// its tasks are on the shared network, also when its service has been removed.
+fn has_unnamed_proxy(tables: &Tables, network: &Network) -> bool {
+    let shared = tables.find_one::<Network>(By::Name(proxy::STACK.to_owned()));
+    let by = shared.and_then(|shared| shared.id.parse().ok()).map(By::ReferencedNetwork);
+    let mut tasks = by.into_iter().flat_map(|by| tables.find::<Task>(by));
+    let names_it = |task: &Task| {
+        task.spec.iter().flat_map(|spec| &spec.networks).any(|it| it.target == network.id)
+    };
+    project_networks::is_name(skep_objects::names::network(network))
+        && tasks.any(|task| {
+            !has_ended(task)
+                && !names_it(task)
+                && project_networks::has_proxy_task(tables, network, task)
+        })
 }
 
 fn find<'a>(tables: &'a Tables, id: &str, name: &str) -> Result<&'a Arc<Network>, ControlError> {

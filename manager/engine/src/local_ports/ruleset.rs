@@ -30,10 +30,8 @@ impl Forward {
             // On a loopback address, the relay lets the connection wait.
             return (!ip.is_loopback()).then(|| format!("{labelled} accept"));
         };
-        let source = match ip.is_loopback() {
-            true => format!("ip saddr set {} ", first.link.gateway),
-            false => String::new(),
-        };
+        let source = ip.is_loopback().then(|| format!("ip saddr set {} ", first.link.gateway));
+        let source = source.unwrap_or_default();
         let choices = self.targets.iter().enumerate();
         let choices = Vec::from_iter(choices.map(|(at, it)| format!("{at} : {}", it.address)));
         Some(format!(

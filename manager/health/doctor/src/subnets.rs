@@ -137,9 +137,16 @@ fn with_remedy(
     group: &[&Overlap<'_>],
 ) -> Finding {
     let run = |words: &[&str]| Action::run(Risk::StopsTasks, words.iter().copied());
+    let has_site = group.iter().any(|it| stacks_on(tables, it.network).next().is_some());
+    let step = |verb: &str| {
+        let later = || format!("After the steps for the projects, {}", verb.to_lowercase());
+        if has_site { later() } else { verb.to_owned() }
+    };
     let (advice, actions) = match cure {
         Cure::Project(stack) => (
-            format!("In the folder of project {stack}, run 'skep down' and 'skep up'. Its data stays."),
+            format!(
+                "In the folder of project {stack}, run 'skep down' and 'skep up'. Its data stays."
+            ),
             Vec::new(),
         ),
         Cure::Stack(stack) => (
@@ -147,11 +154,11 @@ fn with_remedy(
             Vec::new(),
         ),
         Cure::ProxyDeployment => (
-            "When no project is on these networks, replace them; the proxy is down for some seconds:".to_owned(),
+            format!("{} the proxy again; it is down for some seconds:", step("Deploy")),
             vec![run(&["skep", "proxy", "enable"])],
         ),
         Cure::ProxyRestart => (
-            "When no project is on these networks, restart the proxy:".to_owned(),
+            format!("{} the proxy:", step("Restart")),
             vec![run(&["skep", "service", "update", "--force", proxy::SERVICE])],
         ),
         Cure::Ingress if tables.all::<Service>().any(|service| needs_ingress(service)) => {
@@ -164,12 +171,16 @@ fn with_remedy(
             ("No service uses it, so replace it:".to_owned(), vec![remove, create])
         }
         Cure::ByHand(_) if group.iter().any(|it| subnets::is_named(it.network, &it.subnet)) => (
-            format!("Give the network another subnet, or remove that route or bridge; {REPLACE}."),
+            format!(
+                "Give the network another subnet, or remove that route or bridge; {REPLACE}. If an \
+                 adoption has kept the subnet, 'skep down' and 'skep up' choose a free one."
+            ),
             Vec::new(),
         ),
         Cure::ByHand(_) => (format!("A new network gets a free subnet; {REPLACE}."), Vec::new()),
         Cure::Nothing => {
-            let advice = "The range was chosen for the swarm. That is fine if no other machine uses it.";
+            let advice =
+                "The range was chosen for the swarm. That is fine if no other machine uses it.";
             return finding.advice(Risk::None, advice);
         }
     };

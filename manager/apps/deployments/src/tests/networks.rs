@@ -349,6 +349,10 @@ async fn the_proxy_gets_a_network_for_each_new_site_without_a_restart() {
     world.succeed(&proxy_stack("v2")).await;
     pass(60).await;
     assert_eq!(check_sites(&world, kept), (7, 0));
+
+    let spare = project_networks::name(7);
+    let removal = world.store.update(|tx| skep_control::control::network::delete(tx, "", &spare));
+    assert!(removal.await.unwrap_err().to_string().contains("in use by the proxy"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,12 +1,18 @@
-//! The request of a deployment, which may be larger than one message.
+//! The objects of a stack, and the request of a deployment, which may be larger than one message.
 
 use bytes::Bytes;
 use prost::Message as _;
-use skep_ctl_base::connect::Connection;
+use skep_ctl_base::{connect::Connection, objects::Selection};
 use skep_proto::skep::{DeploymentRequest, DeploymentRequestPart};
 use tonic::Request;
 
 const PART_BYTES: usize = 1 << 20;
+
+/// Selects the objects of a stack.
+pub fn of_stack(stack: &str) -> Selection {
+    let labels = [(skep_objects::labels::STACK.to_owned(), stack.to_owned())].into();
+    Selection { labels, ..Selection::default() }
+}
 
 /// Splits a request into parts. An empty one marks its end.
 pub fn request_parts(

@@ -17,6 +17,7 @@ pub mod deployment;
 pub mod diff;
 pub mod directory;
 pub mod dry_run;
+pub mod fallback;
 pub mod machine;
 pub mod moves;
 pub mod payloads;

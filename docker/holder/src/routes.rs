@@ -60,7 +60,7 @@ impl Prefix {
     /// Returns the first address, with its first bit as the highest.
     fn start(&self) -> u128 {
         let mut bytes = [0; 16];
-        bytes.iter_mut().zip(&self.address).for_each(|(byte, own)| *byte = *own);
+        bytes.iter_mut().zip(&self.address).for_each(|(byte, octet)| *byte = *octet);
         u128::from_be_bytes(bytes)
     }
 

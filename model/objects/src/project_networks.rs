@@ -60,7 +60,7 @@ pub fn proxy_task_id(attachment: &Task) -> Option<&str> {
 pub fn has_proxy_task(tables: &Tables, network: &Network, proxy: &Task) -> bool {
     let is_its = |late: &&Task| proxy_task_id(late) == Some(&proxy.id) && !has_ended(late);
     let mut from_start = proxy.networks.iter().filter_map(|it| it.network.as_ref());
-    from_start.any(|own| own.id == network.id)
+    from_start.any(|joined| joined.id == network.id)
         || late_attachments(tables, network).iter().any(is_its)
 }
 

@@ -6,15 +6,17 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     wait::Wait,
 };
-use skep_ctl_operations::{cluster::cluster, deployment::request_parts};
+use skep_ctl_operations::{
+    cluster::cluster,
+    deployment::request_parts,
+    fallback::{self, Fallback},
+};
 use skep_deployer::history::{History, Record};
 use skep_proto::skep::{
     CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
     DeploymentRequest, WaitDeploymentRequest,
 };
 use tonic::{Code, Response, Status};
-
-use super::fallback::{self, Fallback};
 
 /// Validates a request, and says what it would change.
 pub async fn plan(

@@ -15,6 +15,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
+    fallback,
     wait::{Display, WaitOptions},
 };
 use skep_ctl_services::certificate;
@@ -39,7 +40,7 @@ use tokio::time::Instant;
 use super::{
     causes::Causes,
     deployments::{self, Follower},
-    fallback, list,
+    list,
     messages::Messages,
     ports,
     show::{self, Values},

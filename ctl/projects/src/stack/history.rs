@@ -6,11 +6,12 @@ use skep_ctl_base::{
     output::{Column, ListOptions, column, without_empty_last},
     session::Session,
 };
+use skep_ctl_operations::fallback;
 use skep_deployer::history::{self, state_word};
 use skep_docker_json::time;
 use skep_proto::skep::Deployment;
 
-use super::{choice::StackChoice, deployments, fallback, summary};
+use super::{choice::StackChoice, deployments, summary};
 
 const COLUMNS: &[Column] = &[
     column("ID", "DEPLOYMENT"),

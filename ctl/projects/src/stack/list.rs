@@ -12,6 +12,7 @@ use skep_ctl_base::{
     output::{Column, ListOptions, column},
     session::Session,
 };
+pub use skep_ctl_operations::deployment::of_stack;
 use skep_ctl_operations::task;
 use skep_ctl_services::service;
 use skep_deployer::names::STACK_LABEL;
@@ -103,14 +104,6 @@ pub fn services_by_stack(services: &[Service]) -> BTreeMap<&str, usize> {
         }
     }
     stacks
-}
-
-/// Selects the objects of a stack.
-pub fn of_stack(stack: &str) -> Selection {
-    Selection {
-        labels: [(STACK_LABEL.to_owned(), stack.to_owned())].into(),
-        ..Selection::default()
-    }
 }
 
 /// Fetches the services of a stack, ordered by name.

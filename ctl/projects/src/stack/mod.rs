@@ -2,7 +2,7 @@
 //!
 //! The crate `skep-compose` reads the files, and `deployments` submits them to the leader, which
 //! rolls them out. `follow` shows the progress. Under a leader that does not run deployments,
-//! `fallback` runs them in this process. A stack is known by a label of its objects, which Docker's
+//! this process runs them instead. A stack is known by a label of its objects, which Docker's
 //! clients use too.
 
 pub(crate) mod backups;
@@ -13,7 +13,6 @@ mod choice;
 mod config;
 mod deploy;
 pub(crate) mod deployments;
-pub(crate) mod fallback;
 pub(crate) mod files;
 mod follow;
 mod history;

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
+use skep_ctl_operations::fallback;
 use skep_deployer::{content::name, history::History};
 use skep_proto::{
     skep::{ServiceDependency, StackService},
     swarmkit::Service,
 };
-
-use super::fallback;
 
 /// Fetches the services of the last deployment. Returns none if another tool deployed the stack.
 pub async fn last_deployed(

@@ -9,6 +9,7 @@ use skep_ctl_base::{
     output::{Column, Output, column},
     session::Session,
 };
+use skep_ctl_operations::fallback;
 use skep_ctl_operations::wait::WaitOptions;
 use skep_deployer::history::{History, Record, state_word};
 use skep_docker_json::{time, words};
@@ -22,7 +23,6 @@ use skep_proto::{
 use super::{
     choice::StackChoice,
     deployments::{self, Follower},
-    fallback,
     follow::{deployed_services, follow},
     verdict::{self, Problem},
 };

@@ -121,7 +121,9 @@ async fn behind_nat(
     targets: &[SocketAddr],
     host: Option<&SshHost>,
 ) -> Result<Option<String>, Failure> {
-    let Some(&own) = targets.first().filter(|own| !is_public(own.ip())) else { return Ok(None) };
+    let Some(&own) = targets.first().filter(|target| !is_public(target.ip())) else {
+        return Ok(None);
+    };
     let others = match host {
         Some(host) => nat::other_addresses(host, own.ip()).await,
         None => Vec::new(),

@@ -65,10 +65,11 @@ async fn protect(engine: &Engine, port: u32, changed: &Notify, report: &watch::S
         let is_current = listed.is_some();
         traffic = listed.map(|ids| Traffic { port, ids }).or(traffic);
 
-        let problem = match &traffic {
-            Some(traffic) => guard.check(traffic, is_current).await.err().unwrap_or_default(),
-            None => String::new(),
+        let checked = match &traffic {
+            Some(traffic) => guard.check(traffic, is_current).await,
+            None => Ok(()),
         };
+        let problem = checked.err().map(|error| error.to_string()).unwrap_or_default();
         let has_failed = !is_current || !problem.is_empty();
         publish(report, problem);
 
@@ -110,7 +111,7 @@ struct Guard {
 
 impl Guard {
     /// Brings the rules in line with the traffic. The error is for the operator.
-    async fn check(&mut self, traffic: &Traffic, is_current: bool) -> Result<(), String> {
+    async fn check(&mut self, traffic: &Traffic, is_current: bool) -> anyhow::Result<()> {
         if traffic.ids.is_empty() {
             (self.changes, self.engine_rules) = (None, EngineRules::default());
             self.tables.remove().await;
@@ -123,7 +124,7 @@ impl Guard {
             self.dockerd = spawn_blocking(find).await.unwrap_or_default();
         }
         if self.dockerd.is_none() {
-            return Err("skepd runs in another namespace than the Docker Engine".to_owned());
+            anyhow::bail!("skepd runs in another namespace than the Docker Engine");
         }
 
         self.changes = self.changes.take().or_else(|| RuleChanges::subscribe().ok());
@@ -131,7 +132,7 @@ impl Guard {
         if is_current {
             self.engine_rules.restore(traffic).await;
         }
-        installed.map_err(|error| error.to_string())
+        Ok(installed?)
     }
 
     async fn rules_changed(&self) {

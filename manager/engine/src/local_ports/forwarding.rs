@@ -36,7 +36,8 @@ pub struct Forwarding {
     /// The generation of the machine's rules before the last check.
     generation: Option<Vec<u8>>,
     recheck_at: Option<Instant>,
-    outcome: Result<(), String>,
+    /// Why the last check has failed.
+    problem: Option<String>,
 }
 
 impl Forwarding {
@@ -48,7 +49,7 @@ impl Forwarding {
             written: None,
             generation: None,
             recheck_at: Some(Instant::now()),
-            outcome: Ok(()),
+            problem: None,
         }
     }
 
@@ -57,10 +58,10 @@ impl Forwarding {
         self.is_used
     }
 
-    /// Makes the kernel forward exactly these ports. The error says why it does not.
-    pub async fn update(&mut self, ports: Vec<Forward>) -> Result<(), String> {
+    /// Makes the kernel forward exactly these ports. Returns why it does not.
+    pub async fn update(&mut self, ports: Vec<Forward>) -> Option<String> {
         if ports.is_empty() && !self.is_used {
-            return Ok(());
+            return None;
         }
         let served_before = self.served.len();
         self.served.retain(|pid| is_running(*pid));
@@ -72,36 +73,36 @@ impl Forwarding {
             && served_before == self.served.len()
             && self.recheck_at.is_none_or(|at| Instant::now() < at)
         {
-            return self.outcome.clone();
+            return self.problem.clone();
         }
 
         let before = std::mem::replace(&mut self.ports, ports);
-        let outcome = self.restore(before).await;
-        if let Err(error) = &outcome
-            && outcome != self.outcome
+        let problem = self.restore(before).await.err().map(|error| error.to_string());
+        if let Some(error) = &problem
+            && problem != self.problem
         {
             warn!(%error, "cannot update the rules of the ports on one address");
         }
         let has_legacy_tables =
             fs::read("/proc/net/ip_tables_names").is_ok_and(|it| !it.is_empty());
-        let needs_recheck = outcome.is_err() || has_legacy_tables;
+        let needs_recheck = problem.is_some() || has_legacy_tables;
         self.recheck_at = needs_recheck.then(|| Instant::now() + RECHECK_INTERVAL);
-        (self.generation, self.outcome) = (generation, outcome.clone());
-        outcome
+        (self.generation, self.problem) = (generation, problem.clone());
+        problem
     }
 
-    async fn restore(&mut self, before: Vec<Forward>) -> Result<(), String> {
+    async fn restore(&mut self, before: Vec<Forward>) -> anyhow::Result<()> {
         let accepted = iptables::update(&self.ports).await;
         self.is_used = true;
         if self.ports.is_empty() && self.served.is_empty() {
             if has_table() {
-                nftables::apply(&ruleset::removal()).await.map_err(|error| error.to_string())?;
+                nftables::apply(&ruleset::removal()).await?;
             }
             self.is_used = false;
         } else if self.written.is_none() || self.written != listing().await {
             self.written = None;
             let script = ruleset::script(&self.ports);
-            nftables::apply(&script).await.map_err(|error| error.to_string())?;
+            nftables::apply(&script).await?;
             self.written = listing().await;
         } else {
             return accepted;

@@ -13,15 +13,15 @@ const OTHER_BACKEND: &str = "Docker's firewall backend is nftables, which drops 
     set \"firewall-backend\": \"iptables\" in daemon.json, and restart Docker";
 
 /// Adds the missing rules, and deletes those that are no longer needed.
-pub async fn update(ports: &[Forward]) -> Result<(), String> {
+pub async fn update(ports: &[Forward]) -> anyhow::Result<()> {
     let listing = match nftables::run("iptables", "iptables", &["--wait", "-S"], "").await {
         Err(Error::Missing { .. }) => String::new(),
-        listed => listed.map_err(|error| error.to_string())?,
+        listed => listed?,
     };
     if !listing.lines().any(|line| line == "-N DOCKER")
         && nftables::list(&["table", "ip", "docker-bridges"]).await.is_ok()
     {
-        return Err(OTHER_BACKEND.to_owned());
+        anyhow::bail!(OTHER_BACKEND);
     }
     let changes = changes(&listing, ports);
     if changes.is_empty() {
@@ -29,7 +29,7 @@ pub async fn update(ports: &[Forward]) -> Result<(), String> {
     }
     let script = format!("*filter\n{}\nCOMMIT\n", changes.join("\n"));
     let restored = nftables::run("iptables-restore", "iptables", &["--wait", "--noflush"], &script);
-    restored.await.map(drop).map_err(|error| error.to_string())
+    Ok(restored.await.map(drop)?)
 }
 
 /// Returns the commands after which the rules for these ports are the first in each chain.

@@ -61,7 +61,7 @@ pub async fn run(
         may_change_rules |= search.update(&current).await;
         if may_change_rules || !forwarding::has_table() {
             let forwards = states.ports.iter().filter_map(|state| forward(state, &found));
-            if let Err(error) = forwarding.update(forwards.collect()).await {
+            if let Some(error) = forwarding.update(forwards.collect()).await {
                 let needs_rules = |state: &&mut skep::LocalPort| {
                     forward(state, &found).is_some_and(|it| !it.address.ip().is_loopback())
                 };

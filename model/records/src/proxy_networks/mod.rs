@@ -1,8 +1,8 @@
 //! Which networks for projects the proxy is on, and which of them a site gets.
 //!
 //! The proxy's spec names the first few. The leader adds networks so that some are always free, and
-//! leaves the spec as it is: a new task of the proxy gets them from the allocator, and a running one
-//! is connected by its node.
+//! leaves the spec as it is: a new task of the proxy gets them from the allocator, and a running
+//! one is connected by its node.
 
 pub mod growth;
 

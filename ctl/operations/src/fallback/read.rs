@@ -2,12 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use crate::task;
 use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored},
 };
-use skep_ctl_operations::task;
 use skep_deployer::{SiteState, Swarm, names::STACK_LABEL, stack_of};
 use skep_objects::task::has_ended;
 use skep_proto::{
@@ -20,7 +20,7 @@ use skep_proto::{
 use skep_records::{Typed, extension};
 use skep_store::Tables;
 
-use crate::stack::list::of_stack;
+use crate::deployment::of_stack;
 
 /// The objects of the swarm, with the deployments and the tasks of one stack.
 #[derive(Default)]

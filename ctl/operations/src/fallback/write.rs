@@ -1,7 +1,7 @@
 //! Sends the writes of a deployment through the Control service.
 
+use crate::payloads;
 use skep_ctl_base::{connect::Connection, objects::Stored as _, wait::is_transient};
-use skep_ctl_operations::payloads;
 use skep_deployer::Write;
 use skep_proto::swarmkit::{
     CreateExtensionRequest, CreateNetworkRequest, CreateResourceRequest, CreateServiceRequest,

@@ -9,8 +9,8 @@ mod write;
 
 use std::time::{Duration, SystemTime};
 
+use crate::payloads;
 use skep_ctl_base::{connect::Connection, errors::Failure, wait::is_transient};
-use skep_ctl_operations::payloads;
 use skep_deployer::{
     Controller, FINGERPRINT_LABEL, Now, Plan, Write, names::file_name_of, payload::StoredPayload,
 };

@@ -206,7 +206,7 @@ async fn networks_to_name(mut connection: &Connection) -> Result<u32, Failure> {
     }
     let networks = Network::list(connection, Selection::default()).await;
     let networks = networks.map_err(Failure::call("list networks"))?;
-    Ok(networks.iter().filter_map(|it| project_networks::number(&it.name())).max().unwrap_or(0))
+    Ok(networks.iter().filter_map(|it| project_networks::number(it.name())).max().unwrap_or(0))
 }
 
 /// Returns the MTU with which the shared network was created. The others get it too.

@@ -23,7 +23,6 @@ pub mod leader;
 pub mod metrics;
 pub mod node;
 pub mod request_path;
-pub mod routes;
 #[cfg(test)]
 mod testing;
 mod users;

@@ -50,7 +50,7 @@ pub async fn routes(engine: &EngineInfo) -> Option<MachineRoutes> {
     let data_path = read(engine).await?.data_path_ip;
     let mut numbers = engine.server_version.split('.').map(|part| part.parse().unwrap_or(0));
     let has_room_for_ipv6 = (numbers.next(), numbers.next()) >= (Some(29), Some(10_u32));
-    let read = spawn_blocking(move || skep_node::routes::read(data_path, has_room_for_ipv6));
+    let read = spawn_blocking(move || skep_routes::read(data_path, has_room_for_ipv6));
     let routes = read.await.ok()?.inspect_err(|error| debug!(%error, "cannot read the routes"));
     Some(MachineRoutes { node_id: engine.swarm.node_id.clone(), ..routes.ok()? })
 }

@@ -111,7 +111,7 @@ fn machine_routes(data_path_ip: Option<IpAddr>) -> MachineRoutes {
     {
         return MachineRoutes::default();
     }
-    let read = crate::routes::read(data_path_ip, false);
+    let read = skep_routes::read(data_path_ip, false);
     read.inspect_err(|error| warn!(%error, "cannot read the routes")).unwrap_or_default()
 }
 

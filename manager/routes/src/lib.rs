@@ -1,5 +1,8 @@
 //! Reads the routes of this machine from the kernel, in all tables: VPNs often use their own.
 
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
 use std::{
     collections::{BTreeMap, HashMap},
     io,

@@ -23,16 +23,16 @@ pub mod local_engine;
 mod local_ports;
 mod machine;
 mod net_namespace;
-mod nftables;
 mod overlays;
 mod pace;
 mod plugins;
 mod proxy;
-mod published_ports;
 mod registry;
 pub mod socket_mounts;
 mod stops;
 mod strays;
 mod volumes;
+
+use skep_firewall::published_ports;
 
 pub use self::{machine::shutdown, volumes::paused::resume_abandoned};

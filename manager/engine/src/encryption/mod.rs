@@ -1,18 +1,16 @@
 //! Keeps the engine's encrypted networks from sending in clear.
 //!
 //! An engine encrypts the VXLAN packets that one of its iptables rules has marked. A reload of the
-//! firewall deletes that rule, and the packets then leave unencrypted. So `tables` marks and
-//! filters them in nftables too, and `engine_rules` puts the engine's rules back. Without an
+//! firewall deletes that rule, and the packets then leave unencrypted. So Skep marks and
+//! filters them in nftables too, and puts the engine's rules back. Without an
 //! encrypted network, nothing is polled.
 
-mod engine_rules;
 mod networks;
-mod rule_changes;
-mod tables;
 
-use std::{collections::BTreeSet, future::pending, sync::Weak, time::Duration};
+use std::{future::pending, sync::Weak, time::Duration};
 
 use skep_engine_api::server::engine::Engine;
+use skep_firewall::encryption::{EngineRules, RuleChanges, Tables, Traffic};
 use skep_host::spawn_blocking;
 use skep_node::node::Node;
 use skep_proto::skep::NodeReport;
@@ -22,7 +20,6 @@ use tokio::{
 };
 use tracing::warn;
 
-use self::{engine_rules::EngineRules, rule_changes::RuleChanges, tables::Tables};
 use crate::published_ports::Dockerd;
 
 /// The interval between checks while no rule changes. The legacy backend of iptables does not
@@ -32,15 +29,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest interval between checks for changed rules. A firewall changes many in a row.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The packets that must be encrypted.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Traffic {
-    /// The swarm's UDP port for VXLAN.
-    port: u32,
-    /// The VXLAN IDs of the engine's encrypted networks.
-    ids: BTreeSet<u32>,
-}
 
 /// Protects the encrypted networks, and reports why it cannot. Safe to drop.
 pub async fn run(engine: Engine, node: Weak<Node>, report: watch::Sender<NodeReport>) {
@@ -132,7 +120,7 @@ impl Guard {
         if is_current {
             self.engine_rules.restore(traffic).await;
         }
-        Ok(installed?)
+        installed
     }
 
     async fn rules_changed(&self) {

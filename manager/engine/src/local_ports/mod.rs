@@ -1,14 +1,9 @@
 //! Opens the ports on one address that the leader names, for the tasks of this node.
 //!
 //! `sockets` reserves each port. The kernel forwards its IPv4 traffic by rules that outlive the
-//! daemon: `ruleset` writes them, and `forwarding` keeps them in place. `tcp` and `udp` relay what
+//! daemon; `skep-firewall` writes them, and keeps them in place. `tcp` and `udp` relay what
 //! the kernel cannot forward. The list is stored, so the ports also open while there is no leader.
 
-mod conntrack;
-mod forwarding;
-mod iptables;
-mod links;
-mod ruleset;
 mod sockets;
 mod stored;
 mod targets;
@@ -24,13 +19,12 @@ use std::{
 };
 
 use skep_engine_api::server::engine::Engine;
+use skep_firewall::local_ports::{Forward, Forwarding, has_table};
 use skep_objects::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts, NodeReport};
 use tokio::{sync::watch, time::sleep};
 
 use self::{
-    forwarding::Forwarding,
-    ruleset::Forward,
     sockets::Sockets,
     targets::{Found, Search},
 };
@@ -48,7 +42,7 @@ pub async fn run(
 ) {
     let mut current = stored::read(&state_dir).await;
     let (mut search, mut sockets) = (Search::new(engine), Sockets::default());
-    let (found, mut forwarding) = (search.found(), Forwarding::new());
+    let (found, mut forwarding) = (search.found(), Forwarding::default());
     // The rules of the previous daemon stay until the engine or the leader says what has changed.
     let (mut may_change_rules, mut saved) = (current.ports.is_empty(), current.clone());
 
@@ -59,7 +53,7 @@ pub async fn run(
             saved = states.clone();
         }
         may_change_rules |= search.update(&current).await;
-        if may_change_rules || !forwarding::has_table() {
+        if may_change_rules || !has_table() {
             let forwards = states.ports.iter().filter_map(|state| forward(state, &found));
             if let Some(error) = forwarding.update(forwards.collect()).await {
                 let needs_rules = |state: &&mut skep::LocalPort| {
@@ -90,7 +84,7 @@ pub async fn run(
 pub async fn close_all(state_dir: &Path) {
     stored::remove(state_dir).await;
     // The failure is logged, and the rules lead nowhere once the tasks have ended.
-    let _ = Forwarding::new().update(Vec::new()).await;
+    let _ = Forwarding::default().update(Vec::new()).await;
 }
 
 /// Returns what the kernel is to forward for a port, if that is reserved and has an IPv4 address.

@@ -5,13 +5,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
     net::Ipv4Addr,
-    path::Path,
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream::BoxStream};
 use serde_json::{Value, json};
 use skep_engine_api::server::engine::{Engine, get};
+use skep_firewall::local_ports::{Link, Target, is_running};
 use skep_host::spawn_blocking;
 use skep_proto::skep::LocalPorts;
 use tokio::{
@@ -19,7 +19,6 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::links::Link;
 use crate::{local_engine::unit, pace, volumes::docker::encoded};
 
 const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
@@ -33,19 +32,6 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// A search takes milliseconds, and the rules are not checked meanwhile.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A running container.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Target {
-    pub address: Ipv4Addr,
-    pub pid: u32,
-    pub link: Link,
-}
-
-/// The engine gives a container's address to another only after this process has ended.
-pub fn is_running(pid: u32) -> bool {
-    Path::new(&format!("/proc/{pid}")).exists()
-}
 
 type ByService = BTreeMap<String, Vec<Target>>;
 

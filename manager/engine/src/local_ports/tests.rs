@@ -5,7 +5,7 @@ use std::{io, net::Ipv4Addr};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::{links::Link, targets::Target, *};
+use super::*;
 use crate::local_engine::{systemd::Systemd, tests::FakeEngine};
 
 /// Returns a list from the service, the port and the error of each entry.
@@ -90,30 +90,4 @@ async fn a_search_does_not_start_a_stopped_engine() {
     assert!(!Search::new(fake.engine.clone()).update(&wanted).await);
 
     assert!(fake.requests.lock().is_empty());
-}
-
-#[test]
-fn the_iptables_rule_is_changed_only_if_it_is_missing_displaced_or_unused() {
-    let (gateway, subnet) = (Ipv4Addr::new(172, 18, 0, 1), "172.18.0.0/16".into());
-    let link = Link { name: "veth0".into(), index: 9, gateway, subnet };
-    let targets = vec![Target { address: Ipv4Addr::new(172, 18, 0, 2), pid: 1, link }];
-    let on = |address: &str| {
-        let (address, targets) = (address.parse().unwrap(), targets.clone());
-        [Forward { address, is_udp: false, target_port: 80, targets }]
-    };
-    let own = "-A DOCKER -m comment --comment \"skep-ports 192.0.2.1 172.18.0.0/16\" -j ACCEPT";
-    let drop = "-A DOCKER -o docker_gwbridge -j DROP";
-
-    for (listing, address, expected) in [
-        (vec!["-N DOCKER", own, drop], "192.0.2.1:80", vec![]),
-        (vec!["-N DOCKER", drop], "192.0.2.1:80", vec!["-I"]),
-        (vec!["-N DOCKER", drop, own], "192.0.2.1:80", vec!["-D", "-I"]),
-        (vec!["-N DOCKER", own, drop], "192.0.2.2:80", vec!["-D", "-I"]),
-        (vec!["-N DOCKER", own, drop], "127.0.0.1:80", vec!["-D"]),
-        (vec![], "192.0.2.1:80", vec![]),
-    ] {
-        let changes = iptables::changes(&listing.join("\n"), &on(address));
-        let commands = Vec::from_iter(changes.iter().map(|change| &change[..2]));
-        assert_eq!(commands, expected, "{listing:?} {address}");
-    }
 }

@@ -45,7 +45,7 @@ pub struct Tables {
 
 impl Tables {
     /// Creates the tables, or repairs them. The owned one needs Linux 5.12, so it may be missing.
-    pub async fn install(&mut self, traffic: &Traffic) -> Result<(), nftables::Error> {
+    pub async fn install(&mut self, traffic: &Traffic) -> anyhow::Result<()> {
         self.is_removed = false;
         let listed = list(PERSISTENT).await.unwrap_or_default();
         if self.persistent != Some((traffic.clone(), listed)) {

@@ -9,9 +9,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    conntrack, iptables,
+    conntrack, iptables, is_running,
     ruleset::{self, Forward, TABLE},
-    targets::is_running,
 };
 use crate::nftables;
 
@@ -40,8 +39,8 @@ pub struct Forwarding {
     problem: Option<String>,
 }
 
-impl Forwarding {
-    pub fn new() -> Forwarding {
+impl Default for Forwarding {
+    fn default() -> Forwarding {
         Forwarding {
             ports: Vec::new(),
             is_used: has_table(),
@@ -52,7 +51,9 @@ impl Forwarding {
             problem: None,
         }
     }
+}
 
+impl Forwarding {
     /// Whether [`update`](Self::update) has work left, although there are no ports.
     pub fn is_used(&self) -> bool {
         self.is_used

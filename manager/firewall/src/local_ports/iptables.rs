@@ -34,7 +34,7 @@ pub async fn update(ports: &[Forward]) -> anyhow::Result<()> {
 
 /// Returns the commands after which the rules for these ports are the first in each chain.
 /// `listing` is the output of `iptables -S`.
-pub fn changes(listing: &str, ports: &[Forward]) -> Vec<String> {
+fn changes(listing: &str, ports: &[Forward]) -> Vec<String> {
     // Connections to a loopback address do not pass these chains.
     let forwarded = ports.iter().filter(|port| !port.address.ip().is_loopback());
     let wanted = BTreeSet::from_iter(forwarded.flat_map(|port| {
@@ -66,4 +66,38 @@ pub fn changes(listing: &str, ports: &[Forward]) -> Vec<String> {
         }));
     }
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+    use crate::local_ports::{Link, Target};
+
+    #[test]
+    fn the_iptables_rule_is_changed_only_if_it_is_missing_displaced_or_unused() {
+        let (gateway, subnet) = (Ipv4Addr::new(172, 18, 0, 1), "172.18.0.0/16".into());
+        let link = Link { name: "veth0".into(), index: 9, gateway, subnet };
+        let targets = vec![Target { address: Ipv4Addr::new(172, 18, 0, 2), pid: 1, link }];
+        let on = |address: &str| {
+            let (address, targets) = (address.parse().unwrap(), targets.clone());
+            [Forward { address, is_udp: false, target_port: 80, targets }]
+        };
+        let own = "-A DOCKER -m comment --comment \"skep-ports 192.0.2.1 172.18.0.0/16\" -j ACCEPT";
+        let drop = "-A DOCKER -o docker_gwbridge -j DROP";
+
+        for (listing, address, expected) in [
+            (vec!["-N DOCKER", own, drop], "192.0.2.1:80", vec![]),
+            (vec!["-N DOCKER", drop], "192.0.2.1:80", vec!["-I"]),
+            (vec!["-N DOCKER", drop, own], "192.0.2.1:80", vec!["-D", "-I"]),
+            (vec!["-N DOCKER", own, drop], "192.0.2.2:80", vec!["-D", "-I"]),
+            (vec!["-N DOCKER", own, drop], "127.0.0.1:80", vec!["-D"]),
+            (vec![], "192.0.2.1:80", vec![]),
+        ] {
+            let changes = changes(&listing.join("\n"), &on(address));
+            let commands = Vec::from_iter(changes.iter().map(|change| &change[..2]));
+            assert_eq!(commands, expected, "{listing:?} {address}");
+        }
+    }
 }

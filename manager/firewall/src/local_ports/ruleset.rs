@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddrV4};
 
-use super::targets::Target;
+use super::Target;
 
 /// The name of both tables, in the families `ip` and `bridge`.
 pub const TABLE: &str = "skep-ports";

@@ -37,7 +37,6 @@ impl Dockerd {
     }
 
     /// Returns whether the PID still belongs to a `dockerd` in this process's network namespace.
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "it is a predicate of iterators")]
     pub fn is_here(&self) -> bool {
         let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
         fs::read(format!("/proc/{}/comm", self.pid)).is_ok_and(|name| name == b"dockerd\n")

@@ -331,5 +331,8 @@ async fn random_projects_stay_the_same_on_two_machines_with_both_image_stores() 
         return;
     }
     let Some(machines) = Machine::start_with_both_stores(2).await else { return };
+    // A subnet that the other machine uses is a difference. With this route, the second engine
+    // takes its bridges from another range than the first.
+    machines[1].sh("ip route add blackhole 172.16.0.0/12 scope link");
     run_seeds(&machines, 1000);
 }

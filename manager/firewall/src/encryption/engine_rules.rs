@@ -18,7 +18,7 @@ const RESTORE_DELAY: Duration = Duration::from_secs(2);
 const PROGRAMS: [[&str; 2]; 2] =
     [["iptables-save", "iptables-restore"], ["ip6tables-save", "ip6tables-restore"]];
 
-/// The rules that the engine has had, for each entry of [`PROGRAMS`].
+/// The rules that the engine has had, for IPv4 and for IPv6.
 #[derive(Default)]
 pub struct EngineRules([Seen; 2]);
 

@@ -91,9 +91,14 @@ pub fn skipped() -> bool {
 
 /// Like [`skipped`], for a test that needs at least this version of the engine.
 pub fn skipped_before(major: u32, minor: u32) -> bool {
-    let is_too_old = *ENGINE_VERSION < Some((major, minor));
+    let is_too_old = is_engine_before(major, minor);
     let too_old = || is_too_old.then(|| format!("skipped: needs Engine {major}.{minor} or later"));
     requirements::skipped(missing().or_else(too_old))
+}
+
+/// Returns whether the engine of the hosts is older than this version.
+pub fn is_engine_before(major: u32, minor: u32) -> bool {
+    *ENGINE_VERSION < Some((major, minor))
 }
 
 /// Hosts on one bridge. They are stopped when this is dropped, and when this process ends in any

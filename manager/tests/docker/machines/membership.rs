@@ -1,6 +1,6 @@
 //! Joining and leaving on machines that have IPv6 addresses, or engines with options of their own.
 
-use skep_testkit::docker_hosts::skipped_before;
+use skep_testkit::docker_hosts::{is_engine_before, skipped_before};
 
 use super::machine::{IMAGE, Machine};
 
@@ -27,8 +27,7 @@ async fn a_swarm_of_ipv6_addresses_forms_and_fails_over() {
     let Some(machines) = Machine::start(3).await else { return };
     add_ipv6(&machines);
     machines.iter().for_each(|machine| machine.start_skepd(&[]));
-    let printed = machines[0].sh("skep swarm init --advertise-addr fd77::1");
-    assert!(printed.contains("overlay networks lose large packets"), "{printed}");
+    machines[0].sh("skep swarm init --advertise-addr fd77::1");
     let token = machines[0].sh("skep swarm join-token --quiet manager");
     // The leader finds the address of the second one itself.
     machines[1].sh(&format!("skep swarm join --token {token} [fd77::1]:2377"));
@@ -38,6 +37,11 @@ async fn a_swarm_of_ipv6_addresses_forms_and_fails_over() {
     for number in 1..=3 {
         assert!(members.contains(&format!("[fd77::{number}]:2377")), "{members}");
     }
+
+    // Engines before 29.10 leave room only for a header of IPv4.
+    machines[0].sh("skep network create wide");
+    let created = machines[0].sh("skep network inspect wide");
+    assert_eq!(created.contains("\"1480\""), is_engine_before(29, 10), "{created}");
 
     machines[0].kill_skepd();
     machines[1].sh_until("skep config ls && echo answered", "answered");

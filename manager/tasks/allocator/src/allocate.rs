@@ -5,7 +5,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
-use skep_objects::task_source::TaskSource;
+use skep_objects::{fixed_addresses, task_source::TaskSource};
 use skep_proto::{
     ids::{NetworkId, NodeId, TaskId},
     prost_types::Timestamp,
@@ -16,7 +16,7 @@ use skep_store::{Object, StoreError, Tx};
 
 use super::{
     BlockReason,
-    cache::{Allocations, address},
+    cache::Allocations,
     decide, endpoint, fixed,
     ipam::{Family, IpamError, Owner},
     network::{self, Kind},
@@ -253,7 +253,7 @@ impl TxAllocator<'_> {
         let mut addresses = Vec::with_capacity(1);
         let mut named = Vec::new();
         for text in &attachment.addresses {
-            let address = address(text)
+            let address = fixed_addresses::parse(text)
                 .ok_or_else(|| BlockReason::NotAnAddress { network: name(), text: text.clone() })?;
             let held = self.allocations.ipam.owner(&id, address) == Some(owner);
             let claimed = self.claim(task, owner, id, address).map_err(none)?;

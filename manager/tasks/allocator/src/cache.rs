@@ -18,7 +18,7 @@ use std::{
 
 use ipnet::IpNet;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use skep_objects::{network::VXLAN_IDS_OPTION, task::has_ended};
+use skep_objects::{fixed_addresses, network::VXLAN_IDS_OPTION, task::has_ended};
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     interned::Interned,
@@ -402,14 +402,9 @@ pub(super) fn addresses(
         // A node makes its own networks, and their addresses.
         let network = network.filter(|network| Kind::of(network) == Kind::Overlay);
         let id = network.and_then(|network| network.id.parse::<NetworkId>().ok());
-        let addresses = attachment.addresses.iter().filter_map(|text| address(text));
+        let addresses = attachment.addresses.iter().filter_map(|text| fixed_addresses::parse(text));
         id.into_iter().flat_map(move |id| addresses.clone().map(move |address| (id, address)))
     })
-}
-
-/// Parses an address with or without a prefix length.
-pub fn address(text: &str) -> Option<IpAddr> {
-    text.parse::<IpNet>().map(|net| net.addr()).or_else(|_| text.parse()).ok()
 }
 
 /// Returns the virtual addresses of a service.
@@ -417,7 +412,7 @@ pub(super) fn virtual_addresses(
     service: &Service,
 ) -> impl Iterator<Item = (NetworkId, IpAddr)> + '_ {
     let vips = service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips);
-    vips.filter_map(|vip| Some((vip.network_id.parse().ok()?, address(&vip.addr)?)))
+    vips.filter_map(|vip| Some((vip.network_id.parse().ok()?, fixed_addresses::parse(&vip.addr)?)))
 }
 
 /// Returns the addresses of a node's load balancers.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use skep_objects::service::is_ingress_port;
+use skep_objects::{fixed_addresses, service::is_ingress_port};
 use skep_proto::{
     ids::{NetworkId, ServiceId},
     swarmkit::{
@@ -15,7 +15,7 @@ use skep_store::Tables;
 use super::{
     BlockReason,
     block_reason::WakeCondition,
-    cache::{Allocations, add_freed_address, address, virtual_addresses},
+    cache::{Allocations, add_freed_address, virtual_addresses},
     ipam::Owner,
     network::{self, Kind},
     ports::PortTable,
@@ -130,7 +130,8 @@ fn addresses(
     // Existing addresses stay, in their order.
     let mut vips: Vec<VirtualIp> = had.iter().filter(wanted).cloned().collect();
     let freed = had.iter().filter(|vip| !wanted(vip));
-    let freed = freed.filter_map(|vip| Some((vip.network_id.parse().ok()?, address(&vip.addr)?)));
+    let freed = freed
+        .filter_map(|vip| Some((vip.network_id.parse().ok()?, fixed_addresses::parse(&vip.addr)?)));
     let freed = freed.collect();
     let mut allocated = Vec::new();
     for (network_id, network) in networks {

@@ -3,7 +3,9 @@
 use std::{collections::HashMap, net::IpAddr};
 
 use skep_allocator::{cache, engine_load_balancer_address};
-use skep_objects::{names, network::is_ingress, service::spec_needs_ingress, task::is_alive};
+use skep_objects::{
+    fixed_addresses, names, network::is_ingress, service::spec_needs_ingress, task::is_alive,
+};
 use skep_proto::{
     skep::{AddressHolder, AddressHolderKind},
     swarmkit::{Network, NetworkAttachment, Node, Service, Task, task_spec::Runtime},
@@ -67,13 +69,15 @@ pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a s
 fn of_network(network: &Network) -> Use<'_> {
     let mut usage = Use::default();
     for config in network.ipam.iter().flat_map(|ipam| &ipam.configs) {
-        usage
-            .held
-            .extend(cache::address(&config.gateway).map(|address| (address, Holder::Gateway)));
+        usage.held.extend(
+            fixed_addresses::parse(&config.gateway).map(|address| (address, Holder::Gateway)),
+        );
         let reserved = config.reserved.iter();
-        let reserved = reserved.filter_map(|(name, text)| Some((name, cache::address(text)?)));
+        let reserved =
+            reserved.filter_map(|(name, text)| Some((name, fixed_addresses::parse(text)?)));
         // Some write the gateway there as well.
-        let reserved = reserved.filter(|(_, kept)| cache::address(&config.gateway) != Some(*kept));
+        let reserved =
+            reserved.filter(|(_, kept)| fixed_addresses::parse(&config.gateway) != Some(*kept));
         usage.held.extend(reserved.map(|(name, address)| (address, Holder::Reserved(name))));
         let taken = engine_load_balancer_address(config);
         let taken = taken.filter(|taken| usage.held.iter().all(|(address, _)| address != taken));
@@ -100,9 +104,9 @@ fn of_service<'a>(
     }
     for ip in service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips) {
         let Some(usage) = uses.get_mut(ip.network_id.as_str()) else { continue };
-        usage
-            .held
-            .extend(cache::address(&ip.addr).map(|address| (address, Holder::Service(service))));
+        usage.held.extend(
+            fixed_addresses::parse(&ip.addr).map(|address| (address, Holder::Service(service))),
+        );
     }
 }
 
@@ -135,7 +139,7 @@ fn used<'u, 'a>(
 }
 
 fn addresses(attachment: &NetworkAttachment) -> impl Iterator<Item = IpAddr> + '_ {
-    attachment.addresses.iter().filter_map(|text| cache::address(text))
+    attachment.addresses.iter().filter_map(|text| fixed_addresses::parse(text))
 }
 
 /// Converts the holder of an address to its API message.

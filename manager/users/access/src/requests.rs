@@ -389,11 +389,14 @@ fn aborted(scope: &Scope<'_>, selector: Option<&skep::CanarySelector>) -> Result
 /// The rest is checked in the plan, where references have IDs.
 fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<(), Refusal> {
     let stack = request.stack.as_str();
+    let checker = Checker::new(scope.tables, stack);
+    let check_record = || request.project.iter().try_for_each(|record| checker.project(record));
     let Some(Source::File(file)) = &request.source else {
-        return scope.require(Operate, Some(stack));
+        scope.require(Operate, Some(stack))?;
+        return check_record();
     };
     scope.require(Deploy, Some(stack))?;
-    let checker = Checker::new(scope.tables, stack);
+    check_record()?;
     let changed = request.file_changes.iter().flat_map(|change| &change.wanted);
     for list in changed.chain(request.files.iter().flat_map(|files| &files.volume_files)) {
         checker.written_volume(&list.volume)?;

@@ -27,6 +27,7 @@ use std::cell::RefCell;
 use skep_objects::{labels::STACK, plugins, quote::bare};
 use skep_proto::{
     role_constraint::as_written,
+    skep::ProjectRecord,
     swarmkit::{Annotations, Driver, NetworkSpec, Secret, Service, ServiceSpec},
 };
 use skep_records::ReadError;
@@ -182,6 +183,14 @@ impl<'c> Checker<'c> {
     pub(crate) fn network_owner(&self, spec: &NetworkSpec) -> Result<(), Refusal> {
         let annotations = spec.annotations.as_ref();
         self.verdict(Kind::Network, annotations, self.annotations(None, annotations))
+    }
+
+    /// Checks the subnets in a project's record.
+    pub(crate) fn project(&self, record: &ProjectRecord) -> Result<(), Refusal> {
+        record.adoption.iter().flat_map(|adoption| &adoption.subnets).try_for_each(|kept| {
+            let named = Annotations { name: kept.network.clone(), ..Default::default() };
+            self.verdict(Kind::Network, Some(&named), self.subnets([&*kept.subnet].into_iter()))
+        })
     }
 
     /// Checks a secret or config that is new, or has the annotations `old`.

@@ -9,6 +9,7 @@ use skep_objects::{
     quote::bare,
 };
 use skep_proto::swarmkit::{Network, NetworkSpec, Service, ServiceSpec};
+use skep_records::{ReadResult as _, projects};
 use skep_store::By;
 
 use super::{Checked, Checker, Forbidden, never};
@@ -41,7 +42,16 @@ impl Checker<'_> {
             ["", "default"].contains(&driver.name.as_str()) && driver.options.is_empty()
         });
         never(!is_default, "an IPAM driver or its options")?;
-        self.needs_feature(!ipam.configs.is_empty(), Feature::Subnets, "a subnet of its own choice")
+        self.subnets(ipam.configs.iter().map(|config| config.subnet.as_str()))
+    }
+
+    /// A stack may have the subnets that its adoption has kept. Only a user who may choose subnets
+    /// can add one to that record.
+    pub(super) fn subnets<'s>(&self, mut subnets: impl Iterator<Item = &'s str>) -> Checked {
+        let record = projects::record(self.tables, self.stack).unreadable_as_absent();
+        let kept = record.and_then(|it| it.adoption).map(|it| it.subnets).unwrap_or_default();
+        let has_other = subnets.any(|subnet| kept.iter().all(|it| it.subnet != subnet));
+        self.needs_feature(has_other, Feature::Subnets, "a subnet of its own choice")
     }
 
     pub(super) fn ports(&self, spec: &ServiceSpec) -> Checked {

@@ -1,6 +1,7 @@
 //! A user or a policy that cannot be read allows nothing, and records of backups stay hidden.
 
 mod name_conflicts;
+mod subnets;
 mod volumes;
 
 use skep_client::identity::Identity;

@@ -1,25 +1,24 @@
 //! Finds out whether a VPN routes all traffic into its tunnel, and blocks the way around it.
 
-use std::{collections::BTreeSet, io};
+use std::{
+    collections::BTreeSet,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 use crate::{
-    netlink::{self, CREATE, DUMP, attribute},
+    netlink::{
+        self, CREATE, attribute,
+        routes::{self, Kind, MAIN_TABLE, Route},
+    },
     network::Interfaces,
 };
 
-/// From the kernel's headers for routes and rules.
-const RTM_GETROUTE: u16 = 26;
+/// From the kernel's headers for rules.
 const RTM_NEWRULE: u16 = 32;
 const RTM_DELRULE: u16 = 33;
-const AF_INET: u8 = 2;
-const AF_INET6: u8 = 10;
-const MAIN_TABLE: u8 = 254;
-const RTN_UNICAST: u8 = 1;
-const RTN_LOCAL: u8 = 2;
 const FR_ACT_TO_TBL: u8 = 1;
 const FR_ACT_UNREACHABLE: u8 = 7;
-const DESTINATION: u16 = 1;
-const RTA_OIF: u16 = 4;
 const FRA_PRIORITY: u16 = 6;
 const FRA_FWMARK: u16 = 10;
 const FRA_SUPPRESS_PREFIXLEN: u16 = 14;
@@ -27,8 +26,8 @@ const FRA_FWMASK: u16 = 16;
 /// The last priority before that of the main table, so that a VPN's own rules come first.
 const PRIORITY: u32 = 32_765;
 /// Addresses for documentation. Only their routes are looked up; nothing is sent to them.
-const SAMPLE_V4: [u8; 4] = [198, 51, 100, 1];
-const SAMPLE_V6: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+const SAMPLE_V4: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+const SAMPLE_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
 /// Each blocked prefix costs each lookup of a route a comparison.
 pub const PREFIXES_MAX: usize = 200;
 
@@ -36,46 +35,39 @@ pub const PREFIXES_MAX: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Prefix {
     bits: u8,
-    family: u8,
-    address: Vec<u8>,
+    address: IpAddr,
 }
 
 impl Prefix {
+    fn of(route: &Route) -> Prefix {
+        Prefix { bits: route.bits, address: route.address }
+    }
+
     /// Returns an address within the prefix.
-    fn sample(&self) -> Prefix {
-        let sample: &[u8] = if self.family == AF_INET { &SAMPLE_V4 } else { &SAMPLE_V6 };
-        let bytes = (0..).zip(self.address.iter().zip(sample)).map(|(at, (fixed, sample))| {
-            let fixed_bits = u32::from(self.bits).saturating_sub(8 * at);
-            fixed | sample & u8::MAX.unbounded_shr(fixed_bits)
-        });
-        Prefix { bits: 8 * sample.len() as u8, family: self.family, address: bytes.collect() }
+    fn sample(&self) -> IpAddr {
+        let bits = self.bits.into();
+        match self.address {
+            IpAddr::V4(ip) => {
+                (ip | SAMPLE_V4 & Ipv4Addr::from(u32::MAX.unbounded_shr(bits))).into()
+            }
+            IpAddr::V6(ip) => {
+                (ip | SAMPLE_V6 & Ipv6Addr::from(u128::MAX.unbounded_shr(bits))).into()
+            }
+        }
     }
 
-    /// Encodes the start of a request. Routes and rules have the same layout.
-    fn message(&self, table: u8, action: u8) -> Vec<u8> {
-        let head = [self.family, self.bits, 0, 0, table, 0, 0, action, 0, 0, 0, 0];
-        [&head[..], &attribute(DESTINATION, &self.address)].concat()
-    }
-
-    /// Returns the first address, with its first bit as the highest.
-    fn start(&self) -> u128 {
-        let mut bytes = [0; 16];
-        bytes.iter_mut().zip(&self.address).for_each(|(byte, octet)| *byte = *octet);
-        u128::from_be_bytes(bytes)
+    /// Encodes the start of a request about a rule.
+    fn rule(&self, table: u8, action: u8) -> Vec<u8> {
+        routes::message(self.address, self.bits, [0, table, 0, 0, action])
     }
 
     fn contains(&self, other: &Prefix) -> bool {
-        let common_bits = (self.start() ^ other.start()).leading_zeros();
-        self.family == other.family && self.bits <= other.bits && common_bits >= self.bits.into()
-    }
-
-    /// The kernel gives each interface such an address.
-    fn is_link_local(&self) -> bool {
-        self.family == AF_INET6 && self.address.starts_with(&[0xfe, 0x80])
-    }
-
-    fn everything(family: u8) -> Prefix {
-        Prefix { bits: 0, family, address: vec![0; if family == AF_INET { 4 } else { 16 }] }
+        let common_bits = match (self.address, other.address) {
+            (IpAddr::V4(one), IpAddr::V4(two)) => (one.to_bits() ^ two.to_bits()).leading_zeros(),
+            (IpAddr::V6(one), IpAddr::V6(two)) => (one.to_bits() ^ two.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        self.bits <= other.bits && common_bits >= self.bits.into()
     }
 }
 
@@ -101,38 +93,41 @@ pub struct Tunnel {
 impl Tunnel {
     /// Reads the routes of this network namespace.
     pub fn read(interfaces: &Interfaces) -> io::Result<Tunnel> {
-        let all = netlink::request(RTM_GETROUTE, DUMP, &[0; 12])?;
-        let routes = all.iter().filter_map(|message| parse(message));
-        let routes = Vec::from_iter(routes.filter(|route| interfaces.is_added(route.interface)));
-        // A table may be only for some traffic.
-        let is_used = |prefix: &Prefix| {
-            let found = netlink::request(RTM_GETROUTE, 0, &prefix.sample().message(0, 0));
-            let route = found.ok().and_then(|messages| parse(messages.first()?));
-            route.is_some_and(|route| interfaces.is_added(route.interface))
+        let is_into_tunnel = |route: &Route| {
+            route.kind != Kind::Unreachable && route.link.is_some_and(|it| interfaces.is_added(it))
         };
+        let mut routes = routes::list()?;
+        routes.retain(is_into_tunnel);
+        // A table may be only for some traffic.
+        let is_used =
+            |prefix: &Prefix| routes::to(prefix.sample()).is_some_and(|it| is_into_tunnel(&it));
         Ok(Tunnel::of(&routes, is_used))
     }
 
     fn of(routes: &[Route], is_used: impl Fn(&Prefix) -> bool) -> Tunnel {
-        let is_up = routes.iter().any(|route| !route.prefix.is_link_local());
-        let mut tunnel = Tunnel { is_up, ..Tunnel::default() };
-        for (family, coverage) in [(AF_INET6, Coverage::Ipv6), (AF_INET, Coverage::Ipv4)] {
-            let routes = routes.iter().filter(|it| it.prefix.family == family && !it.is_address);
+        // The kernel gives each interface a link-local address.
+        let is_link_local =
+            |route: &Route| matches!(route.address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        let mut tunnel = Tunnel { is_up: !routes.iter().all(is_link_local), ..Tunnel::default() };
+        for (is_ipv4, coverage) in [(false, Coverage::Ipv6), (true, Coverage::Ipv4)] {
+            let routes = routes
+                .iter()
+                .filter(|it| it.address.is_ipv4() == is_ipv4 && it.kind == Kind::Unicast);
             // A default route in the main table has replaced the engine's, so no rule can block it.
             let (replacing, others): (Vec<&Route>, Vec<&Route>) =
-                routes.partition(|route| route.table == MAIN_TABLE && route.prefix.bits == 0);
-            let others = BTreeSet::from_iter(others.into_iter().map(|route| &route.prefix));
+                routes.partition(|route| route.table == MAIN_TABLE && route.bits == 0);
+            let others = BTreeSet::from_iter(others.into_iter().map(Prefix::of));
 
-            let mut widest: Vec<&Prefix> = Vec::new();
+            let mut widest: Vec<Prefix> = Vec::new();
             for prefix in others.into_iter().take(PREFIXES_MAX) {
-                if !widest.iter().any(|wider| wider.contains(prefix)) && is_used(prefix) {
+                if !widest.iter().any(|wider| wider.contains(&prefix)) && is_used(&prefix) {
                     widest.push(prefix);
                 }
             }
-            if is_all_traffic(family, &widest) {
-                tunnel.prefixes.extend(widest.into_iter().cloned());
+            if is_all_traffic(is_ipv4, &widest) {
+                tunnel.prefixes.extend(widest);
                 tunnel.coverage = coverage;
-            } else if replacing.iter().any(|route| is_used(&route.prefix)) {
+            } else if replacing.iter().any(|route| is_used(&Prefix::of(route))) {
                 tunnel.coverage = coverage;
             }
         }
@@ -142,32 +137,9 @@ impl Tunnel {
 
 /// Whether disjoint prefixes stand for the Internet. Many VPNs leave out the private ranges of
 /// IPv4, and all public addresses of IPv6 are in one eighth of its space.
-fn is_all_traffic(family: u8, prefixes: &[&Prefix]) -> bool {
+fn is_all_traffic(is_ipv4: bool, prefixes: &[Prefix]) -> bool {
     let share: f64 = prefixes.iter().map(|prefix| 0.5_f64.powi(prefix.bits.into())).sum();
-    if family == AF_INET { share > 0.5 } else { share >= 0.125 }
-}
-
-struct Route {
-    prefix: Prefix,
-    table: u8,
-    interface: u32,
-    /// Whether the prefix is an address of the interface.
-    is_address: bool,
-}
-
-/// Returns `None` unless it is an IP route that leads to one interface.
-fn parse(message: &[u8]) -> Option<Route> {
-    let (&[family, bits, _, _, table, _, _, kind, ..], attributes) =
-        message.split_first_chunk::<12>()?;
-    if !matches!(kind, RTN_UNICAST | RTN_LOCAL) || !matches!(family, AF_INET | AF_INET6) {
-        return None;
-    }
-    let prefix = match netlink::find(attributes, DESTINATION) {
-        Some(address) => Prefix { bits, family, address: address.to_vec() },
-        None => Prefix::everything(family),
-    };
-    let interface = u32::from_ne_bytes(*netlink::find(attributes, RTA_OIF)?.first_chunk()?);
-    Some(Route { prefix, table, interface, is_address: kind == RTN_LOCAL })
+    if is_ipv4 { share > 0.5 } else { share >= 0.125 }
 }
 
 /// Keeps traffic for the prefix from the default route of the main table. All other routes still
@@ -190,45 +162,20 @@ fn rules(prefix: &Prefix) -> [Vec<u8>; 2] {
     let unmarked =
         [number(FRA_PRIORITY, PRIORITY), number(FRA_FWMARK, 0), number(FRA_FWMASK, u32::MAX)]
             .concat();
-    let lookup = prefix.message(MAIN_TABLE, FR_ACT_TO_TBL);
+    let lookup = prefix.rule(MAIN_TABLE, FR_ACT_TO_TBL);
     [
         [lookup, unmarked.clone(), number(FRA_SUPPRESS_PREFIXLEN, 0)].concat(),
-        [prefix.message(0, FR_ACT_UNREACHABLE), unmarked].concat(),
+        [prefix.rule(0, FR_ACT_UNREACHABLE), unmarked].concat(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use super::*;
 
     impl Prefix {
         fn v4(address: [u8; 4], bits: u8) -> Prefix {
-            Prefix { bits, family: AF_INET, address: address.to_vec() }
-        }
-    }
-
-    #[test]
-    fn only_an_ip_route_to_one_interface_can_lead_into_a_tunnel() {
-        let (multicast, mpls) = (5, 28);
-        let (network, everything) = (Prefix::v4([10, 8, 0, 0], 24), Prefix::everything(AF_INET6));
-        let of_mpls = Prefix { family: mpls, ..network.clone() };
-        let interface = attribute(RTA_OIF, &7_u32.to_ne_bytes());
-        let route = |prefix: &Prefix, kind| [prefix.message(51, kind), interface.clone()].concat();
-        let default_route = [&everything.message(51, RTN_UNICAST)[..12], &interface[..]].concat();
-
-        for (case, message, expected) in [
-            ("a network", route(&network, RTN_UNICAST), Some(&network)),
-            ("a default route", default_route, Some(&everything)),
-            ("the tunnel's own address", route(&network, RTN_LOCAL), Some(&network)),
-            ("multicast", route(&network, multicast), None),
-            ("another protocol", route(&of_mpls, RTN_UNICAST), None),
-            ("several next hops", network.message(51, RTN_UNICAST), None),
-            ("a cut message", vec![AF_INET], None),
-        ] {
-            let parsed = parse(&message).map(|route| (route.prefix, route.table, route.interface));
-            assert_eq!(parsed, expected.map(|prefix| (prefix.clone(), 51, 7)), "{case}");
+            Prefix { bits, address: address.into() }
         }
     }
 
@@ -236,12 +183,16 @@ mod tests {
     fn tunnel(prefixes: &str, table: u8) -> Tunnel {
         let route = |text: &str| {
             let (address, bits) = text.split_once('/').unwrap();
-            let (family, address) = match address.parse().unwrap() {
-                IpAddr::V4(ip) => (AF_INET, ip.octets().to_vec()),
-                IpAddr::V6(ip) => (AF_INET6, ip.octets().to_vec()),
-            };
-            let prefix = Prefix { bits: bits.parse().unwrap(), family, address };
-            Route { prefix, table, interface: 7, is_address: false }
+            Route {
+                kind: Kind::Unicast,
+                address: address.parse().unwrap(),
+                bits: bits.parse().unwrap(),
+                tos: 0,
+                table,
+                gateway: None,
+                link: Some(7),
+                metric: 0,
+            }
         };
         Tunnel::of(&Vec::from_iter(prefixes.split(' ').map(route)), |_| true)
     }
@@ -270,12 +221,12 @@ mod tests {
     #[test]
     fn the_sample_of_a_prefix_is_within_it() {
         for (address, bits, expected) in [
-            ([0, 0, 0, 0], 0, SAMPLE_V4),
+            ([0, 0, 0, 0], 0, SAMPLE_V4.octets()),
             ([0, 0, 0, 0], 1, [70, 51, 100, 1]),
             ([10, 8, 0, 0], 20, [10, 8, 4, 1]),
             ([203, 0, 113, 8], 32, [203, 0, 113, 8]),
         ] {
-            assert_eq!(Prefix::v4(address, bits).sample().address, expected);
+            assert_eq!(Prefix::v4(address, bits).sample(), IpAddr::from(expected));
         }
     }
 }

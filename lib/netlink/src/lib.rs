@@ -4,6 +4,9 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod links;
+pub mod routes;
+
 use std::io;
 
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketType, recv, send, socket};
@@ -77,6 +80,11 @@ pub fn find(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
             return Some(value);
         }
     }
+}
+
+/// Reads the value of an attribute as a number.
+pub fn number(value: &[u8]) -> Option<u32> {
+    value.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
 /// Takes an entry and its padding.

@@ -5146,6 +5146,9 @@ pub struct NodeReport {
     /// Why a reload of the machine's firewall would end the encryption of its networks.
     #[prost(string, tag = "60")]
     pub encryption_problem: ::prost::alloc::string::String,
+    /// Of the ReservedSubnets that the node has. Not set if it reserves none.
+    #[prost(fixed64, optional, tag = "61")]
+    pub reserved_subnets_digest: ::core::option::Option<u64>,
 }
 /// The tasks that have a running or paused container, whatever their state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5212,6 +5215,15 @@ pub mod foreign_writer {
             }
         }
     }
+}
+/// The subnets of the swarm that a node's engine must not give to a bridge.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReservedSubnets {
+    #[prost(string, repeated, tag = "1")]
+    pub subnets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The leader's digest of the list, which is 0 for an empty one.
+    #[prost(fixed64, tag = "2")]
+    pub digest: u64,
 }
 /// The ports of a node that are open on one address only.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6642,6 +6654,9 @@ pub struct NodeCommand {
     /// With `stop_seconds`: no container of the task should run, and its engine stops none. The answer is a StoppedStray.
     #[prost(bool, tag = "12")]
     pub is_stray: bool,
+    /// It gets no answer: the next report has its digest.
+    #[prost(message, optional, tag = "13")]
+    pub reserved_subnets: ::core::option::Option<ReservedSubnets>,
 }
 /// What a node has found of a task that should have no running container.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

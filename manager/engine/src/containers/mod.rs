@@ -32,7 +32,9 @@ use skep_node::{
 };
 use skep_proto::skep::{
     ContainerAccess, LocalPorts, NodeCommand, NodeReport, OverlayPlan, OverlayReport,
+    ReservedSubnets,
 };
+use skep_routes::reservations;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -77,7 +79,8 @@ async fn follow(
     proxy: &Arc<Proxy>,
     pace: &Pace,
 ) {
-    let mut states = daemon.watch_state();
+    let (mut states, state_dir) = (daemon.watch_state(), &daemon.config().state_dir);
+    reservations::restore(state_dir).await;
 
     loop {
         let serving = match &*states.borrow_and_update() {
@@ -87,7 +90,8 @@ async fn follow(
                 serve(node, config, daemon.config(), machine, strays, proxy, pace.clone()).boxed()
             }
             State::Inactive { .. } => {
-                local_ports::close_all(&daemon.config().state_dir).then(|()| pending()).boxed()
+                let closed = local_ports::close_all(state_dir);
+                closed.then(|()| reservations::release_all(state_dir)).then(|()| pending()).boxed()
             }
             _ => pending().boxed(),
         };
@@ -126,6 +130,8 @@ fn serve(
     let (ports, wanted_ports) = watch::channel(LocalPorts::default());
     let forwarding =
         local_ports::run(engine.clone(), state_dir.to_owned(), wanted_ports, report.clone());
+    let (subnets, wanted_subnets) = watch::channel(ReservedSubnets::default());
+    let reserving = reservations::run(state_dir.to_owned(), wanted_subnets, report.clone());
     let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
     let site_checks = {
         let (proxy, report) = (proxy.clone(), report.clone());
@@ -154,6 +160,10 @@ fn serve(
         }
         if let Some(next) = command.local_ports.take() {
             ports.send_replace(next);
+            return async {}.boxed();
+        }
+        if let Some(next) = command.reserved_subnets.take() {
+            subnets.send_replace(next);
             return async {}.boxed();
         }
         if let Some(next) = command.overlays.take() {
@@ -186,6 +196,7 @@ fn serve(
             probes,
             encryption,
             forwarding,
+            reserving,
             site_checks,
             published_ports::run(report.clone()),
             strays.report(report.clone()),

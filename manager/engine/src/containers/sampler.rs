@@ -100,6 +100,7 @@ pub async fn run(
                 port_obstacle: old.port_obstacle.take(),
                 silent_proxy_address: std::mem::take(&mut old.silent_proxy_address),
                 local_ports: old.local_ports.take(),
+                reserved_subnets_digest: old.reserved_subnets_digest,
                 running_tasks: old.running_tasks.take(),
                 foreign_writers: std::mem::take(&mut old.foreign_writers),
                 lost_address: old.lost_address.take(),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::published_ports::is_of_engine;
+use skep_objects::subnets::is_bridge_of_engine;
 
 /// `IFA_F_PERMANENT`: an address without it has a lifetime, as those from a router have.
 const PERMANENT: u32 = 0x80;
@@ -32,7 +32,7 @@ fn judge(addresses: &str, routes: &str, accept_ra: impl Fn(&str) -> String) -> H
     let (mut has_address, mut learning) = (false, Vec::new());
     for line in addresses.lines() {
         if let [_, _, _, "00", flags, name] = Vec::from_iter(line.split_whitespace())[..]
-            && !is_of_engine(name)
+            && !is_bridge_of_engine(name)
         {
             has_address = true;
             learning.extend((!has(flags, PERMANENT)).then_some(name));

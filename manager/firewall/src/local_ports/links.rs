@@ -4,17 +4,12 @@
 use std::{io, net::Ipv4Addr};
 
 use if_addrs::IfAddr;
-use skep_netlink::{DUMP, NESTED, attribute, find, request};
+use skep_netlink::{NESTED, attribute, find, links, number, request};
 
 /// From the kernel's headers for links and namespaces.
-const RTM_GETLINK: u16 = 18;
 const RTM_SETLINK: u16 = 19;
 const RTM_GETNSID: u16 = 90;
-const LINK_HEADER_BYTES: usize = 16;
-const IFLA_IFNAME: u16 = 3;
-const IFLA_MASTER: u16 = 10;
 const IFLA_PROTINFO: u16 = 12;
-const IFLA_LINK_NETNSID: u16 = 37;
 const IFLA_BRPORT_MODE: u16 = 4;
 const NETNSA_NSID: u16 = 1;
 const NETNSA_PID: u16 = 2;
@@ -35,25 +30,24 @@ impl Link {
     /// Returns the link by which the process has this address, or `None` if it has ended. Blocks.
     pub fn of(pid: u32, address: Ipv4Addr) -> io::Result<Option<Link>> {
         // The listing also gives each namespace its ID.
-        let links = request(RTM_GETLINK, DUMP, &[0; LINK_HEADER_BYTES])?;
+        let links = links::list()?;
         let by_pid = [vec![0; 4], attribute(NETNSA_PID, &pid.to_ne_bytes())].concat();
         let Ok(replies) = request(RTM_GETNSID, 0, &by_pid) else { return Ok(None) };
-        let namespace = replies.first().and_then(|reply| find(reply.get(4..)?, NETNSA_NSID));
+        let namespace =
+            replies.first().and_then(|reply| number(find(reply.get(4..)?, NETNSA_NSID)?));
         let interfaces = if_addrs::get_if_addrs()?;
 
-        Ok(links.iter().find_map(|link| {
-            let (header, attributes) = link.split_at_checked(LINK_HEADER_BYTES)?;
-            find(attributes, IFLA_LINK_NETNSID).filter(|id| Some(*id) == namespace)?;
-            let bridge = u32::from_ne_bytes(*find(attributes, IFLA_MASTER)?.first_chunk()?);
+        Ok(links.into_iter().find_map(|link| {
+            link.peer_namespace.filter(|id| Some(*id) == namespace)?;
+            let bridge = link.bridge?;
             let mut of_bridge = interfaces.iter().filter(|it| it.index == Some(bridge));
             let own = of_bridge.find_map(|it| match &it.addr {
                 IfAddr::V4(own) if own.ip & own.netmask == address & own.netmask => Some(own),
                 _ => None,
             })?;
-            let name = str::from_utf8(find(attributes, IFLA_IFNAME)?).ok()?.trim_end_matches('\0');
             Some(Link {
-                name: name.to_owned(),
-                index: u32::from_ne_bytes(*header.get(4..)?.first_chunk()?),
+                name: link.name,
+                index: link.index,
                 gateway: own.ip,
                 subnet: format!("{}/{}", own.ip & own.netmask, own.prefixlen),
             })

@@ -1,11 +1,13 @@
 //! The interfaces through which visitors come, and those behind which containers are.
 
-use std::{
-    fs,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::net::{IpAddr, Ipv4Addr};
 
-pub use skep_objects::subnets::is_bridge_of_engine as is_of_engine;
+use ipnet::Ipv4Net;
+use skep_netlink::{
+    links,
+    routes::{self, Kind, MAIN_TABLE},
+};
+use skep_objects::subnets::is_bridge_of_engine;
 
 /// The interface of the default route, or else the first one that is not the engine's.
 pub struct Uplink {
@@ -16,13 +18,12 @@ pub struct Uplink {
 
 /// The main routing table for IPv4.
 #[derive(Default)]
-pub struct Routes(Vec<Route>);
+pub struct Routes(pub Vec<Route>);
 
-struct Route {
-    interface: String,
-    network: u32,
-    mask: u32,
-    metric: u32,
+pub struct Route {
+    pub interface: String,
+    pub destination: Ipv4Net,
+    pub metric: u32,
 }
 
 impl Uplink {
@@ -33,8 +34,8 @@ impl Uplink {
     pub fn find_in(routes: &Routes) -> Option<Uplink> {
         let default = routes.interface_to(Ipv4Addr::UNSPECIFIED);
         let all = if_addrs::get_if_addrs().ok()?.into_iter();
-        let own =
-            all.filter(|interface| !interface.is_loopback() && !is_of_engine(&interface.name));
+        let own = all
+            .filter(|interface| !interface.is_loopback() && !is_bridge_of_engine(&interface.name));
         let uplinks = own.filter_map(|interface| match interface.ip() {
             IpAddr::V4(address) => Some(Uplink { interface: interface.name, address }),
             IpAddr::V6(_) => None,
@@ -45,30 +46,23 @@ impl Uplink {
 
 impl Routes {
     pub fn read() -> Routes {
-        Routes::parse(&fs::read_to_string("/proc/net/route").unwrap_or_default())
-    }
-
-    pub fn parse(table: &str) -> Routes {
-        // The kernel prints the bytes of an address as a number in the machine's order.
-        let address = |hex| u32::from_str_radix(hex, 16).ok().map(u32::from_be);
-        let routes = table.lines().filter_map(|line| {
-            let columns = Vec::from_iter(line.split_whitespace());
-            let [interface, network, _, _, _, _, metric, mask, ..] = columns[..] else {
-                return None;
-            };
+        let links = links::list().unwrap_or_default();
+        let all = routes::list().unwrap_or_default().into_iter();
+        let main = all.filter(|route| route.table == MAIN_TABLE && route.kind == Kind::Unicast);
+        let routes = main.filter_map(|route| {
+            let IpAddr::V4(address) = route.address else { return None };
             Some(Route {
-                interface: interface.to_owned(),
-                network: address(network)?,
-                mask: address(mask)?,
-                metric: metric.parse().ok()?,
+                interface: links.iter().find(|link| Some(link.index) == route.link)?.name.clone(),
+                destination: Ipv4Net::new(address, route.bits).ok()?,
+                metric: route.metric,
             })
         });
         Routes(routes.collect())
     }
 
     pub fn interface_to(&self, address: Ipv4Addr) -> Option<&str> {
-        let routes = self.0.iter().filter(|route| address.to_bits() & route.mask == route.network);
-        let best = routes.min_by_key(|route| (route.mask.count_zeros(), route.metric));
+        let routes = self.0.iter().filter(|route| route.destination.contains(&address));
+        let best = routes.min_by_key(|route| (route.destination.hostmask(), route.metric));
         best.map(|route| route.interface.as_str())
     }
 }

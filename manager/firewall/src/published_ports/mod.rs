@@ -18,10 +18,7 @@ use skep_host::spawn_blocking;
 use skep_proto::skep::{NodeReport, PortObstacle};
 use tokio::{sync::watch, time::sleep};
 
-pub use self::{
-    dockerd::Dockerd,
-    interfaces::{Uplink, is_of_engine},
-};
+pub use self::{dockerd::Dockerd, interfaces::Uplink};
 use self::{forwarding::Forwarding, interfaces::Routes, obstacle::Machine, rules::Rules};
 
 /// The interval between checks. Each runs `iptables-save` once, which takes a few milliseconds.

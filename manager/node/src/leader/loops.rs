@@ -35,6 +35,7 @@ pub(super) fn all(leader: &LeaderContext) -> Vec<Loop> {
         Loop::new("network-keys", keys::run(store(), clock(), rng())),
         Loop::spawned("overlay-probes", overlay_probes::run(store(), reports.clone(), links.clone())),
         Loop::new("local-ports", skep_rpc_node_calls::local_ports::run(store(), reports.clone(), links.clone())),
+        Loop::new("reserved-subnets", skep_rpc_node_calls::reserved_subnets::run(store(), reports.clone(), links.clone())),
         Loop::spawned("direct-stops", stops::direct::run(store(), links.clone())),
         Loop::spawned("stray-containers", stops::strays::run(store(), group(), links.clone())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),

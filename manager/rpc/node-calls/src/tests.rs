@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status, Streaming, codec::EncodeBody};
 
-use crate::{containers::Links, local_ports};
+use crate::{containers::Links, local_ports, reserved_subnets};
 
 pub const ORIGINAL: &str = "192.0.2.7";
 const OTHER: &str = "192.0.2.8";
@@ -191,4 +191,38 @@ async fn the_older_service_comes_first_in_the_list_of_a_node_whatever_its_id() {
     let sent = next(&mut commands).await.unwrap().local_ports.unwrap().ports;
 
     assert_eq!(Vec::from_iter(sent.iter().map(|port| port.service_id.as_str())), ["live", "copy"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_the_named_ipv4_subnets_until_it_reports_them() {
+    use skep_proto::swarmkit::{IpamConfig, IpamOptions, Network};
+
+    let leader = Leader::new().await;
+    for (name, subnet, is_named) in [
+        ("kept", "172.19.0.0/16", true),
+        ("pool", "10.0.1.0/24", false),
+        ("six", "fd00::/64", true),
+    ] {
+        let configs = vec![IpamConfig { subnet: subnet.into(), ..Default::default() }];
+        let ipam = Some(IpamOptions { configs, driver: None });
+        let mut network = Network { id: name.into(), ipam: ipam.clone(), ..Default::default() };
+        let spec = network.spec.get_or_insert_default();
+        spec.annotations.get_or_insert_default().name = name.into();
+        spec.ipam = ipam.filter(|_| is_named);
+        leader.create(network).await;
+    }
+    let mut commands = leader.link(ORIGINAL).await.unwrap();
+    let Leader { store, reports, links, .. } = &leader;
+    let report = |digest| {
+        let report = NodeReport { reserved_subnets_digest: Some(digest), ..Default::default() };
+        reports.put("daemon".into(), report);
+    };
+    report(0);
+    tokio::spawn(reserved_subnets::run(store.clone(), reports.clone(), links.clone()));
+
+    let sent = next(&mut commands).await.unwrap().reserved_subnets.unwrap();
+    assert_eq!(sent.subnets, ["172.19.0.0/16"]);
+
+    report(sent.digest);
+    assert!(next(&mut commands).await.is_none());
 }

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use skep_objects::subnets::is_bridge_of_engine;
 use skep_proto::skep::{PortObstacle, port_obstacle::Cause};
 
 use super::{
     dockerd::{Firewall, Options},
     forwarding::Forwarding,
-    interfaces::{Routes, is_of_engine},
+    interfaces::Routes,
     rules::{Connection, HOST_CHAIN, INGRESS_CHAIN, Rules},
 };
 
@@ -113,7 +114,7 @@ impl Machine {
     }
 
     fn engine_bridges(&self) -> impl Iterator<Item = &str> {
-        self.forwarding.interfaces().filter(|name| is_of_engine(name))
+        self.forwarding.interfaces().filter(|name| is_bridge_of_engine(name))
     }
 }
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::published_ports::interfaces::Route;
 
 /// The rules of Engine 28.5 for a port of each mode, without those that isolate networks.
 const FILTER: &str = "
@@ -22,21 +23,19 @@ const NAT: &str = "
 const INTERFACES: [&str; 4] = ["all", "eth0", "docker0", INGRESS_BRIDGE];
 
 fn machine(policy: &str, filter: &str, nat: &str) -> Machine {
-    let route = |interface: &str, network: [u8; 4], mask: [u8; 4]| {
-        let [network, mask] = [network, mask].map(u32::from_ne_bytes);
-        format!("{interface} {network:08X} 0 1 0 0 0 {mask:08X}\n")
-    };
-    let routes = [
-        route("eth0", [0; 4], [0; 4]),
-        route("docker0", [172, 17, 0, 0], [255, 255, 0, 0]),
-        route(INGRESS_BRIDGE, [172, 18, 0, 0], [255, 255, 0, 0]),
-    ];
+    let routes =
+        [("eth0", "0.0.0.0/0"), ("docker0", "172.17.0.0/16"), (INGRESS_BRIDGE, "172.18.0.0/16")];
+    let routes = routes.map(|(interface, destination)| Route {
+        interface: interface.into(),
+        destination: destination.parse().unwrap(),
+        metric: 0,
+    });
     let saved = format!("*filter\n:FORWARD {policy} [0:0]\n{filter}\n*nat\n{nat}");
     Machine {
         options: Options { firewall: Firewall::Iptables, has_userland_proxy: true },
         uplink: "eth0".into(),
         forwarding: Forwarding(INTERFACES.map(|name| (name.to_owned(), true)).into()),
-        routes: Routes::parse(&routes.concat()),
+        routes: Routes(routes.into()),
         rules: Rules::parse(&saved, ""),
     }
 }

@@ -73,6 +73,28 @@ async fn fixed_addresses_and_subnets_stay_from_the_adoption_to_the_way_back() {
     answers(1);
     assert_eq!(subnet(kept), before);
 
+    // While no task is on the networks, no engine gives their subnets to a bridge.
+    sh("skep stop");
+    manager.sh_until(&format!("ip route | grep -c '^unreachable {before}'"), "1");
+    manager.kill_skepd();
+    // The routes are gone, as after a reboot.
+    manager.sh("ip route flush type unreachable");
+    manager.start_skepd(&[]);
+    for machine in &machines {
+        machine.sh_until("ip route | grep -c ^unreachable", "2");
+        let bridges = machine.sh(
+            "unset DOCKER_HOST; for name in a b c d; do docker network create other_$name; done
+             docker network inspect other_a other_b other_c other_d | grep Subnet",
+        );
+        assert!(!bridges.contains(&before) && !bridges.contains("172.22."), "{bridges}");
+        // A reservation hides no real network.
+        let route = machine.sh("ip route replace default dev eth0; ip route get 172.22.1.9");
+        assert!(route.contains("dev eth0"), "{route}");
+    }
+    manager.sh_until("skep raft status", "eader");
+    sh("skep start");
+    answers(1);
+
     // The update goes through Docker's API, which has no field for the address.
     let [here, there] = [manager, worker].map(|it| format!("node.hostname=={}", it.sh("hostname")));
     let options = format!("--constraint-rm {here} --constraint-add {there}");
@@ -90,4 +112,5 @@ async fn fixed_addresses_and_subnets_stay_from_the_adoption_to_the_way_back() {
     sh("skep down --to-compose; docker compose up -d");
     answers(1);
     assert_eq!(subnet(kept), before);
+    worker.sh_until("ip route | grep -c ^unreachable || true", "0");
 }

@@ -149,7 +149,7 @@ impl Config {
 impl Enable {
     async fn run(mut self, mut session: Session) -> Result<(), Failure> {
         let connection = session.connection.clone();
-        let is_dry_run = self.rollout.is_dry_run();
+        let (is_dry_run, waits) = (self.rollout.is_dry_run(), !self.rollout.is_detached());
         let current = named::<Service>(&connection, SERVICE).await?;
         match &current {
             Some(current) if !self.force && !is_dry_run && has_additions(current) => {
@@ -190,7 +190,7 @@ impl Enable {
             StackOptions::of_edit(STACK, Files::only(file)).load(&session.connection).await?;
         Sequence::new(self.rollout).run(&mut session, input).await?;
         if !is_dry_run {
-            certificate::report::of_routes(&connection).await;
+            certificate::report::of_routes(&connection, waits).await;
         }
         Ok(())
     }

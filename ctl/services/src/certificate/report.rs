@@ -68,12 +68,17 @@ pub async fn of_stack(connection: &Connection, stack: &str, wait: &WaitOptions) 
     .await;
 }
 
-/// Warns of each name whose requests do not reach its service.
-pub async fn of_routes(connection: &Connection) {
-    let all = list(connection, Default::default()).await.unwrap_or_default().certificates;
-    all.iter()
-        .filter(|summary| !summary.route_problems.is_empty())
-        .for_each(|summary| warn(&[summary.sentence()]));
+/// Waits until the proxies have the routes, if `waits` is set. Warns of each proxy that lacks them,
+/// and of each name whose requests do not reach its service.
+pub async fn of_routes(connection: &Connection, waits: bool) {
+    let request = ListCertificatesRequest { waits_for_proxies: waits, ..Default::default() };
+    let reply = list(connection, request).await.unwrap_or_default();
+    if waits && !reply.certificates.is_empty() {
+        warn(&reply.warnings);
+        sleep(RELOAD_DELAY).await;
+    }
+    let unreachable = reply.certificates.iter().filter(|it| !it.route_problems.is_empty());
+    unreachable.for_each(|summary| warn(&[summary.sentence()]));
 }
 
 async fn print(connection: &Connection, mut request: ListCertificatesRequest, wait: &WaitOptions) {

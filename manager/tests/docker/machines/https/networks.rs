@@ -54,4 +54,11 @@ async fn new_sites_cost_no_request_and_the_advice_for_a_later_route_works() {
     lab.wait_for(second, "wiki.example.org", 200);
     wait_for_sites();
     first.sh_until("skep doctor | grep -c 'which overlaps'; true", "0");
+
+    // The proxy returns after a prune, and each site answers when the command has ended.
+    first.sh("skep proxy disable && skep network prune --force");
+    lab.enable();
+    for (name, machine) in names.iter().flat_map(|name| [(name, first), (name, second)]) {
+        lab.get(machine, &format!("{name}.example.org"), 200).unwrap();
+    }
 }

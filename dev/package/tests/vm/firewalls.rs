@@ -64,32 +64,43 @@ fn reloads_leave_no_payload_readable_and_no_port_closed() {
         Side::new(&two, &one, "203.0.113.1", "ufw reload"),
     ];
 
-    let packets = lab.capture("host 203.0.113.1 and host 203.0.113.2", || {
+    expect_no_payload(&lab, || {
         for round in 1..=RELOADS {
             lab.step(&format!("reload {round}"));
-            reload(&sides);
+            on_both(&sides, |side| drop(side.guest.run(side.reload)));
+            expect_traffic(&sides);
         }
         on_both(&sides, |side| side.guest.wait_for(ENGINE_RULES, &side.engine_rules));
+    });
 
+    expect_no_payload(&lab, || {
+        // Only skepd lets the public port through the engine's new rules.
         lab.step("a reload without skepd");
         on_both(&sides, |side| drop(side.guest.run("systemctl stop skepd.socket skepd")));
-        reload(&sides);
+        on_both(&sides, |side| drop(side.guest.run(side.reload)));
+        on_both(&sides, |side| drop(side.guest.run(&within_10_s(&side.request))));
         one.expect(&format!("{ENGINE_RULES} | wc -l"), "0");
         on_both(&sides, |side| {
             side.guest.run("systemctl start skepd");
             side.guest.wait_for("nft list tables | grep -c skep-encryption", "2");
         });
+        expect_traffic(&sides);
 
         lab.step("all rules are flushed");
         on_both(&sides, |side| {
             side.guest.run(&format!("nft flush ruleset; {}", within_10_s(&side.request)));
         });
     });
+    lab.finish();
+}
 
+/// Captures the traffic between the public addresses while `action` runs, and checks it.
+fn expect_no_payload(lab: &Lab, action: impl FnOnce()) {
+    let packets = lab.capture("host 203.0.113.1 and host 203.0.113.2", action);
     let packets = String::from_utf8_lossy(&packets);
     assert!(packets.contains(PUBLIC_TEXT), "the capture lacks even plain traffic");
     assert!(!packets.contains(PAYLOAD) && !packets.contains(PING_PAYLOAD));
-    lab.finish();
+    lab.step(&format!("no payload in {} kB of packets", packets.len() / 1000));
 }
 
 /// Runs `work` for both machines at once.
@@ -153,9 +164,8 @@ impl<'g> Side<'g> {
     }
 }
 
-/// Reloads both firewalls at once. Traffic must be back 10 s after the later one has finished.
-fn reload(sides: &[Side; 2]) {
-    on_both(sides, |side| drop(side.guest.run(side.reload)));
+/// Checks that the tasks reach each other within 10 s, and that their ports answer.
+fn expect_traffic(sides: &[Side; 2]) {
     on_both(sides, |side| {
         side.guest.run(&within_10_s(&format!("{} && {}", side.request, side.visits)));
     });

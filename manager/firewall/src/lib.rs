@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod changes;
 pub mod encryption;
 pub mod local_ports;
 mod nftables;

@@ -10,7 +10,10 @@ mod networks;
 use std::{future::pending, sync::Weak, time::Duration};
 
 use skep_engine_api::server::engine::Engine;
-use skep_firewall::encryption::{EngineRules, RuleChanges, Tables, Traffic};
+use skep_firewall::{
+    changes::Changes,
+    encryption::{EngineRules, Tables, Traffic},
+};
 use skep_host::spawn_blocking;
 use skep_node::node::Node;
 use skep_proto::skep::NodeReport;
@@ -93,7 +96,7 @@ struct Guard {
     tables: Tables,
     engine_rules: EngineRules,
     /// Set while there are encrypted networks.
-    changes: Option<RuleChanges>,
+    changes: Option<Changes>,
     dockerd: Option<Dockerd>,
 }
 
@@ -115,7 +118,7 @@ impl Guard {
             anyhow::bail!("skepd runs in another namespace than the Docker Engine");
         }
 
-        self.changes = self.changes.take().or_else(|| RuleChanges::subscribe().ok());
+        self.changes = self.changes.take().or_else(|| Changes::of_rules().ok());
         let installed = self.tables.install(traffic).await;
         if is_current {
             self.engine_rules.restore(traffic).await;

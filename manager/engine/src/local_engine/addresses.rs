@@ -1,19 +1,27 @@
 //! The addresses with which an engine has entered its swarm, and the routes of its machine. Its API
 //! does not show them.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    future::pending,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use serde::Deserialize;
+use skep_firewall::changes::Changes;
 use skep_host::spawn_blocking;
 use skep_node::engine::EngineAddresses;
 use skep_objects::encryption::is_public;
 use skep_proto::skep::MachineRoutes;
+use tokio::time::sleep;
 use tracing::debug;
 
 use super::step::EngineInfo;
 
 /// The engine's swarm state file, relative to its data folder.
 pub const STATE_FILE: &str = "swarm/docker-state.json";
+/// A VPN or an engine changes several routes in a row.
+const ROUTES_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -43,6 +51,13 @@ pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
 pub async fn notable_data_path(engine: &EngineInfo) -> Option<String> {
     let EngineAddresses { advertise_ip, data_path_ip, .. } = read(engine).await?;
     data_path_ip.filter(|ip| is_public(*ip) || Some(*ip) != advertise_ip).map(|ip| ip.to_string())
+}
+
+/// Returns soon after a route of this machine has changed. If it is dropped, a change may be lost.
+pub async fn routes_changed(changes: Option<&Changes>) {
+    let Some(changes) = changes else { return pending().await };
+    changes.next().await;
+    sleep(ROUTES_DELAY).await;
 }
 
 /// Reads the routes of this machine, and the MTU of the engine's overlay traffic.

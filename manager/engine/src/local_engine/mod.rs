@@ -36,6 +36,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_engine_api::server::engine::Engine;
+use skep_firewall::changes::Changes;
 use skep_node::{
     daemon::{Daemon, State},
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
@@ -171,6 +172,7 @@ impl PairedEngine {
         let (mut state, mut requested) = (daemon.watch_state(), self.requests.subscribe());
         let mut address = daemon.config().address.watch();
         let mut retry_delay = RETRY_DELAY;
+        let routes = Changes::of_routes().ok();
         loop {
             state.mark_unchanged();
             address.mark_unchanged();
@@ -205,6 +207,7 @@ impl PairedEngine {
 
             tokio::select! {
                 () = pace.wait(delay, idle_delay) => {}
+                () = addresses::routes_changed(routes.as_ref()) => {}
                 _ = requested.changed() => {}
                 _ = address.changed() => {}
                 changed = state.changed() => if changed.is_err() {

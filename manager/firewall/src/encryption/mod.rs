@@ -2,12 +2,11 @@
 //! `engine_rules` puts the engine's own rules back.
 
 mod engine_rules;
-mod rule_changes;
 mod tables;
 
 use std::collections::BTreeSet;
 
-pub use self::{engine_rules::EngineRules, rule_changes::RuleChanges, tables::Tables};
+pub use self::{engine_rules::EngineRules, tables::Tables};
 
 /// The packets that must be encrypted.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -44,6 +44,7 @@ pub use plan::{
     images::{NewImages, plan_images},
     plan, plan_for, plan_submitted, spec_change,
 };
+pub use project::release_subnets;
 pub use rollout::describe;
 pub use swarm::{SiteState, Swarm, stack_of};
 pub use write::Write;

@@ -73,3 +73,10 @@ pub(crate) fn removal(tables: &Tables, stack: &str) -> Result<Option<Write>, Ref
     }
     Ok(skep_records::remove::<ProjectRecord>(tables, &[stack]).map(Write::Resource))
 }
+
+/// Takes the subnets of its adoption out of a project's record, so that no machine reserves them.
+pub fn release_subnets(tables: &Tables, stack: &str) -> Result<Option<Write>, Refused> {
+    let Some(mut record) = projects::record(tables, stack)? else { return Ok(None) };
+    record.adoption.iter_mut().for_each(|adoption| adoption.subnets.clear());
+    write(tables, stack, record, None)
+}

@@ -7658,6 +7658,9 @@ pub struct CancelDeploymentsResponse {
 pub struct ClearDeploymentsRequest {
     #[prost(string, tag = "1")]
     pub stack: ::prost::alloc::string::String,
+    /// Also forgets the subnets that the project has kept from its adoption.
+    #[prost(bool, tag = "2")]
+    pub releases_subnets: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearDeploymentsResponse {}

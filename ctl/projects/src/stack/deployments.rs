@@ -71,9 +71,19 @@ pub async fn cancel(connection: &Connection, stack: &str) -> Result<Vec<u64>, Fa
 
 /// Removes the finished deployments of a stack.
 pub async fn clear(connection: &Connection, stack: &str) -> Result<(), Failure> {
+    clear_with(connection, stack, false).await
+}
+
+/// Like [`clear`]. With `releases_subnets`, the machines no longer reserve the project's subnets.
+pub async fn clear_with(
+    connection: &Connection,
+    stack: &str,
+    releases_subnets: bool,
+) -> Result<(), Failure> {
     Wait::new(None, false)
         .retry(async || {
-            let request = connection.request(ClearDeploymentsRequest { stack: stack.to_owned() });
+            let request = ClearDeploymentsRequest { stack: stack.to_owned(), releases_subnets };
+            let request = connection.request(request);
             match answer(
                 "clear the history",
                 connection.deployments().clear_deployments(request).await,

@@ -225,8 +225,13 @@ impl Deployments for DeploymentsService {
     ) -> Result<Response<ClearDeploymentsResponse>, Status> {
         self.check_leader(&request)?;
         self.group.read_barrier().await.map_err(ControlError::from)?;
-        let _lock = self.deployer.stacks.lock(&request.get_ref().stack).await;
-        let writes = skep_deployer::clear(&self.deployer.store.view(), &request.get_ref().stack);
+        let ClearDeploymentsRequest { stack, releases_subnets } = request.into_inner();
+        let _lock = self.deployer.stacks.lock(&stack).await;
+        if releases_subnets {
+            let write = skep_deployer::release_subnets(&self.deployer.store.view(), &stack);
+            self.deployer.write(write.map_err(refused)?.as_slice()).await?;
+        }
+        let writes = skep_deployer::clear(&self.deployer.store.view(), &stack);
         self.deployer.write(&writes.map_err(refused)?).await?;
         Ok(Response::new(ClearDeploymentsResponse {}))
     }

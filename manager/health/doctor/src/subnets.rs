@@ -173,7 +173,8 @@ fn with_remedy(
         Cure::ByHand(_) if group.iter().any(|it| subnets::is_named(it.network, &it.subnet)) => (
             format!(
                 "Give the network another subnet, or remove that route or bridge; {REPLACE}. If an \
-                 adoption has kept the subnet, 'skep down' and 'skep up' choose a free one."
+                 adoption has kept the subnet, an administrator's 'skep down' and 'skep up' choose a \
+                 free one."
             ),
             Vec::new(),
         ),

@@ -195,7 +195,10 @@ async fn the_older_service_comes_first_in_the_list_of_a_node_whatever_its_id() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_gets_the_named_ipv4_subnets_until_it_reports_them() {
-    use skep_proto::swarmkit::{IpamConfig, IpamOptions, Network};
+    use skep_proto::{
+        skep::{ProjectRecord, project_record::adoption::Subnet},
+        swarmkit::{IpamConfig, IpamOptions, Network},
+    };
 
     let leader = Leader::new().await;
     for (name, subnet, is_named) in [
@@ -225,4 +228,13 @@ async fn a_node_gets_the_named_ipv4_subnets_until_it_reports_them() {
 
     report(sent.digest);
     assert!(next(&mut commands).await.is_none());
+
+    // A project that is down has no network.
+    let mut record = ProjectRecord { stack: "blog".into(), ..Default::default() };
+    let kept = Subnet { subnet: "172.20.0.0/16".into(), ..Default::default() };
+    record.adoption.get_or_insert_default().subnets.push(kept);
+    store.update(|tx| skep_records::save(tx, &record)).await.unwrap();
+    report(sent.digest);
+    let sent = next(&mut commands).await.unwrap().reserved_subnets.unwrap();
+    assert_eq!(sent.subnets, ["172.19.0.0/16", "172.20.0.0/16"]);
 }

@@ -30,6 +30,8 @@ use super::{
 };
 use crate::stack::messages::Messages;
 
+const BRIDGE_NAME_OPTION: &str = "com.docker.network.bridge.name";
+
 /// Reads the subnets of a local network, which is what `docker network inspect` prints.
 pub fn of_bridge(bridge: &Value) -> Vec<Subnet> {
     let subnet = |config: &Value| Subnet {
@@ -73,8 +75,8 @@ pub struct UsedRanges {
 }
 
 impl UsedRanges {
-    /// Reads the subnets of the swarm, and the routes that its other machines have reported. The
-    /// report of `machine` may be older than the removal of its bridges.
+    /// Reads the subnets of the swarm, and the routes that its machines have reported. Those to the
+    /// bridges of `machine` are left out, because some of these are about to be replaced.
     pub async fn read(
         connection: &Connection,
         machine: Option<&Machine>,
@@ -89,7 +91,14 @@ impl UsedRanges {
         }
 
         let mut reports = read_routes(connection).await?;
-        reports.retain(|report| machine.is_none_or(|here| here.node.id != report.node_id));
+        if let Some(here) = machine
+            && let Some(report) = reports.iter_mut().find(|it| it.node_id == here.node.id)
+        {
+            let local = here.engine.read("networks").await?;
+            let named = items(&local).iter().map(|it| text(&it["Options"][BRIDGE_NAME_OPTION]));
+            let named = Vec::from_iter(named.filter(|name| !name.is_empty()));
+            report.routes.retain(|it| !it.is_bridge_of_engine && !named.contains(&&*it.interface));
+        }
         if reports.is_empty() {
             return Ok(UsedRanges { networks, ranges });
         }
@@ -204,8 +213,8 @@ impl LostSubnets {
                     )));
                 }
             } else if configs.clone().all(|it| it.subnet.contains(':') != subnet.contains(':')) {
-                let what = format!("it would lose its subnet {subnet}, because {cause}");
-                let remedy = "if an application trusts that range, first give the network a free subnet in the file, and the application that one";
+                let what = format!("it cannot keep its subnet {subnet}, because {cause}");
+                let remedy = "if an application trusts that range, give the network a free subnet in the file, and the application that one";
                 messages.warn(Difference::new(network, what, remedy));
             }
         }

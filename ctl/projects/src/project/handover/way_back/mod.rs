@@ -53,6 +53,7 @@ use super::{
 use crate::{
     project::{checkout, choice, in_place, stored_project::StoredProject, volumes},
     stack::{
+        deployments,
         files::invalid,
         list::{of_stack, services},
         remove::Removal,
@@ -324,6 +325,8 @@ impl WayBack {
                 "Warning: Compose has the data now; remove the cause, and repeat the command"
             );
         })?;
+        // The bridges have the kept subnets now.
+        deployments::clear_with(&session.connection, self.project.name(), true).await?;
         journal::remove(&self.machine, self.project.name()).await?;
 
         if left.is_empty() {

@@ -66,7 +66,7 @@ async fn fixed_addresses_and_subnets_stay_from_the_adoption_to_the_way_back() {
     answers(1);
 
     let warning =
-        format!("{lost}: it would lose its subnet {FIRST_SUBNET}, because docker_gwbridge");
+        format!("{lost}: it cannot keep its subnet {FIRST_SUBNET}, because docker_gwbridge");
     manager.sh_until(&line("skep up --adopt --dry-run || true"), &warning);
     manager.refuses(&line("skep up --adopt --quiet"), 1, &warning);
     sh("skep up --adopt --quiet --yes");
@@ -113,4 +113,42 @@ async fn fixed_addresses_and_subnets_stay_from_the_adoption_to_the_way_back() {
     answers(1);
     assert_eq!(subnet(kept), before);
     worker.sh_until("ip route | grep -c ^unreachable || true", "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_that_is_down_keeps_its_subnet_until_a_route_overlaps_it() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    let sh = |text: &str| machine.sh(&line(text));
+    let subnet =
+        || sh("docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' shop_default");
+    let file = format!(
+        "services:
+  web:
+    image: {IMAGE}
+    command: httpd -f -h /bin
+    stop_signal: KILL
+    deploy: {{update_config: {{monitor: 100ms}}}}
+"
+    );
+    machine.sh("mkdir shop");
+    fs::write(machine.host().lib_dir().join("shop/compose.yaml"), file).unwrap();
+    form_swarm(&machines);
+    sh("docker compose up -d");
+    let before = subnet();
+    sh("skep up --adopt --quiet; skep down");
+
+    // A later network shows that the node has the leader's current list.
+    sh("skep network create --subnet 192.168.77.0/24 later");
+    machine.sh_until("ip route", "unreachable 192.168.77.0/24");
+    sh("docker network create other; skep up --quiet");
+    assert_eq!(subnet(), before);
+
+    machine.sh(&format!("ip route add {before} dev eth0 table 52"));
+    let found = machine.sh_until("skep doctor | tr -s ' \\n' ' '", "on eth0, which overlaps");
+    assert!(found.contains("'skep down' and 'skep up' choose a free one"), "{found}");
+    let said = sh("skep down; skep up --quiet");
+    assert!(said.contains(&format!("cannot keep its subnet {before}, because eth0")), "{said}");
+    assert_ne!(subnet(), before);
+    machine.sh_until("skep doctor | grep -c 'which overlaps'; true", "0");
 }

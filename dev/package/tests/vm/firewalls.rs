@@ -111,7 +111,8 @@ fn on_both<T: Sync>(sides: &[T; 2], work: impl Fn(&T) + Sync) {
     });
 }
 
-/// Deploys a task on each machine, with a port on its public address and one on its loopback.
+/// Deploys a task on each machine, with a port on its public address, one on its loopback, and one
+/// that the engine publishes.
 fn deploy(guest: &Guest) {
     let service = |name: &str, number: u8, peer: &str| {
         format!(
@@ -123,7 +124,10 @@ fn deploy(guest: &Guest) {
       - -c
       - echo {PAYLOAD} > rows; echo {PUBLIC_TEXT} > index.html; httpd;
         until ping -q -i .1 -p 5a tasks.{peer}; do sleep 3; done
-    ports: ['203.0.113.{number}:808{number}:80', '127.0.0.1:909{number}:80']
+    ports:
+      - '203.0.113.{number}:808{number}:80'
+      - '127.0.0.1:909{number}:80'
+      - {{target: 80, published: 7070, mode: host}}
     deploy: {{placement: {{constraints: [node.hostname=={name}]}}}}"
         )
     };
@@ -140,6 +144,8 @@ struct Side<'g> {
     request: String,
     /// To its own port on the loopback, and to the other machine's public port.
     visits: String,
+    /// To the port that the other machine's engine publishes.
+    engine_visit: String,
     engine_rules: String,
 }
 
@@ -156,18 +162,22 @@ impl<'g> Side<'g> {
         let visits = format!(
             "curl -s -m 3 127.0.0.1:909{own} {public}:808{others} | grep -c {PUBLIC_TEXT} | grep -q 2"
         );
+        let engine_visit = format!("curl -s -m 3 {public}:7070");
         guest.wait_for(&format!("{request} && {visits} && echo passes"), "passes");
 
         let engine_rules = guest.run(ENGINE_RULES);
         assert!(engine_rules.contains("MARK"), "{engine_rules}");
-        Side { guest, reload, request, visits, engine_rules }
+        Side { guest, reload, request, visits, engine_visit, engine_rules }
     }
 }
 
-/// Checks that the tasks reach each other within 10 s, and that their ports answer.
+/// Checks that the tasks reach each other within 10 s. No port is forwarded until the engine has
+/// written its own rules again, so the time for the ports counts from then.
 fn expect_traffic(sides: &[Side; 2]) {
     on_both(sides, |side| {
-        side.guest.run(&within_10_s(&format!("{} && {}", side.request, side.visits)));
+        side.guest.run(&within_10_s(&side.request));
+        side.guest.wait_for(&side.engine_visit, PUBLIC_TEXT);
+        side.guest.run(&within_10_s(&side.visits));
     });
 }
 

@@ -169,10 +169,12 @@ impl WayBack {
             let is_mounted = self.record.mounts.iter().any(|mount| mount.source == *name);
             if is_mounted && !self.copies.names.contains(name) {
                 let mut copies = listed.iter().filter(|it| it.name == *name && it.hostname == here);
-                let replace = if copies.any(|copy| copy.is_old) { " --replace" } else { "" };
-                return Err(refusal(format!(
-                    "volume {name} is on {host}; first run 'skep volume move{replace} --to {here} {name}'"
-                )));
+                let command = if copies.any(|copy| copy.is_old) {
+                    format!("'skep volume move --replace --to {here} {name}'")
+                } else {
+                    format!("'skep volume move --to {here} {name}'")
+                };
+                return Err(refusal(format!("volume {name} is on {host}; first run {command}")));
             }
         }
         Ok(())

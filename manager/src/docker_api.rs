@@ -27,7 +27,7 @@ use skep_node::{
     daemon::{Daemon, State},
     request_path::RequestPath,
 };
-use skep_objects::api_role::discovery_socket;
+use skep_objects::service::api_role::discovery_socket;
 use skep_proto::{
     pairing::{SOCKET_LABEL, label},
     skep::ContainerAccess,

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use skep_objects::htpasswd;
+use skep_objects::https::htpasswd;
 use skep_proto::{
     skep::{Deployment, StackContent},
     swarmkit::{Network, Service},

@@ -4,8 +4,8 @@ use std::mem::discriminant;
 
 use skep_docker_json::{HealthConfig, Mount, image::ImageReference};
 use skep_objects::{
-    autoscale, cron::is_scheduled, service::is_job_spec, settings::ServiceSettings,
-    update_phase::UpdatePhase,
+    service::{autoscale, cron::is_scheduled, is_job_spec, update_phase::UpdatePhase},
+    settings::ServiceSettings,
 };
 use skep_proto::{
     role_constraint::Form,
@@ -77,7 +77,7 @@ pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
     // A completed job keeps its old credentials.
     take_credentials(&mut wanted);
     keep_what_files_lack(&mut wanted, &own);
-    skep_objects::project_networks::keep_own(&mut wanted, &own);
+    skep_objects::https::project_networks::keep_own(&mut wanted, &own);
     let is_scaled = matches!(own.mode, Some(Mode::Replicated(scaled)) if scaled.replicas > 0);
     own.task == wanted.task && (own.mode == wanted.mode || is_scaled)
 }

@@ -3,12 +3,13 @@
 use std::{collections::BTreeSet, path::Path};
 
 use skep_objects::{
-    auto_update::schedule,
-    host_paths,
-    https::plain_router_names,
-    https_route::{Claim, claims},
+    https::{
+        https_route::{Claim, claims},
+        plain_router_names,
+    },
+    images::auto_update::schedule,
     labels::{self, AUTO_UPDATE},
-    volumes::{driver_option, is_per_task, mounts, spec_name},
+    volumes::{driver_option, host_paths, is_per_task, mounts, spec_name},
 };
 use skep_proto::swarmkit::{Mount, ServiceSpec, mount::Type};
 

@@ -9,7 +9,7 @@ use crate::payload::Payload;
 /// Names the stack of an object. Docker's clients have the same.
 pub const STACK_LABEL: &str = skep_objects::labels::STACK;
 /// The image of a service as its file has it. Docker's clients set the same label.
-pub const IMAGE_LABEL: &str = skep_objects::auto_update::WRITTEN_IMAGE_LABEL;
+pub const IMAGE_LABEL: &str = skep_objects::images::auto_update::WRITTEN_IMAGE_LABEL;
 /// The name that a secret or config has in the file, where its own one ends in a digest.
 pub const FILE_NAME_LABEL: &str = "skep.stack.name";
 

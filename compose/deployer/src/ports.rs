@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use skep_objects::{
     https::is_proxy,
-    ipvs::replaces_ingress,
-    ports::{asked, conflict, held, key},
+    network::ports::{asked, conflict, held, key},
+    node::ipvs::replaces_ingress,
 };
 use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
 use skep_store::Tables;

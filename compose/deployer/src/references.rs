@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use skep_objects::https_route::{password_secret, set_password_secret};
+use skep_objects::https::https_route::{password_secret, set_password_secret};
 use skep_proto::swarmkit::{
     Config, ContainerSpec, Network, Secret, ServiceSpec, TaskSpec,
     privileges::credential_spec::Source,

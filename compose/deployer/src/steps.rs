@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use prost::Message as _;
 use skep_objects::{
     labels::{self, PRE_START_DONE},
-    one_off::{self, Purpose},
+    service::one_off::{self, Purpose},
 };
 use skep_proto::{
     prost_types::Timestamp,

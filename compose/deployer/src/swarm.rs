@@ -6,10 +6,13 @@ use std::{
 };
 
 use skep_objects::{
-    one_off::purpose_of_service,
-    slot_failures::{failure_times, is_recent_failure},
-    task::{is_alive, is_on_lost_node, state},
-    task_end::run_time,
+    service::one_off::purpose_of_service,
+    task::{
+        is_alive, is_on_lost_node,
+        slot_failures::{failure_times, is_recent_failure},
+        state,
+        task_end::run_time,
+    },
 };
 use skep_proto::swarmkit::{Config, Node, Secret, Service, Task, TaskState};
 use skep_store::{By, Object, Tables};

@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use skep_objects::{
-    https::PROXY_FOLDER,
+    https::{
+        PROXY_FOLDER, project_networks,
+        proxy::{BRIDGE_LABEL, PROJECTS_LABEL, ProxySettings, STACK},
+    },
     labels::AUTO_UPDATE,
-    overlay::MTU_OPTION,
-    project_networks,
-    proxy::{BRIDGE_LABEL, PROJECTS_LABEL, ProxySettings, STACK},
+    network::overlay::MTU_OPTION,
 };
 
 const DEFAULT_IMAGE: &str = "traefik:v3.7";

@@ -11,7 +11,7 @@ use skep_deployer::{
     payload::Payload,
     references::{Directory, by_name, names_used},
 };
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::service::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{NetworkSpec, Service, ServiceSpec, StoreSnapshot};
 
 use crate::selector::{Kind, Selector};

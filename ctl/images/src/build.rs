@@ -12,8 +12,8 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
 };
 use skep_objects::{
-    constraint::Constraints,
-    swarm_images::{HOST, UNSENT_HOST, is_component, namespace, pinned, repository},
+    images::swarm_images::{HOST, UNSENT_HOST, is_component, namespace, pinned, repository},
+    node::constraint::Constraints,
 };
 use skep_oci::digest;
 use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};

@@ -12,7 +12,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::dry_run::DryRun;
 use skep_docker_json::time::ago;
-use skep_objects::swarm_images::{HOST, Name, shown, size_bytes};
+use skep_objects::images::swarm_images::{HOST, Name, shown, size_bytes};
 use skep_oci::digest::short;
 use skep_proto::{
     ids::matches_prefix,

@@ -6,7 +6,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };
-use skep_objects::swarm_images::platform_names;
+use skep_objects::images::swarm_images::platform_names;
 use skep_oci::Config;
 use skep_proto::swarmkit::{ListNodesRequest, Node};
 

@@ -7,7 +7,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_docker_json::image::ImageReference;
-use skep_objects::swarm_images::pinned;
+use skep_objects::images::swarm_images::pinned;
 use skep_proto::skep::PutSwarmImageRequest;
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skep_ctl_base::{connect::Connection, errors::Failure, output::bytes, wait::Wait};
-use skep_objects::swarm_images::repository;
+use skep_objects::images::swarm_images::repository;
 use skep_proto::skep::{PutSwarmImageRequest, SwarmImage};
 use tokio::time::sleep;
 use tonic::Code;

@@ -5,7 +5,7 @@ use skep_ctl_base::{
     errors::{Failure, is_out_of_sequence},
     resolve::resolve,
 };
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::service::update_phase::UpdatePhase;
 use skep_proto::{
     skep::PlanRequest,
     swarmkit::{
@@ -51,7 +51,7 @@ pub fn check_scaling(given: &str, service: &Service, spec: &ServiceSpec) -> Resu
     let ignored = service
         .spec
         .as_ref()
-        .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, spec));
+        .and_then(|stored| skep_objects::service::autoscale::ignored_replicas(stored, spec));
     ignored
         .map_or(Ok(()), |why| Err(Failure::Invalid(format!("cannot scale service {given}: {why}"))))
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, remote::restricted_user, session::Session};
 use skep_docker_json as shapes;
-use skep_objects::{labels, spec_change::stored_spec};
+use skep_objects::{labels, service::spec_change::stored_spec};
 use skep_proto::{
     roles::Permission,
     skep::SpecChange,

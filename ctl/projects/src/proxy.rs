@@ -17,13 +17,15 @@ use skep_ctl_operations::dry_run::DryRun;
 use skep_ctl_services::certificate::{self, AccountOptions};
 use skep_input::{InvalidValue, duration::duration};
 use skep_objects::{
-    auto_update::schedule_in,
-    https::router_names,
+    https::{
+        project_networks,
+        proxy::{self, ProxySettings, SERVICE, STACK},
+        router_names,
+    },
+    images::auto_update::schedule_in,
     labels::{self, AUTO_UPDATE},
+    network::{overlay::MTU_OPTION, ports},
     node::is_up_to_date,
-    overlay::MTU_OPTION,
-    ports, project_networks,
-    proxy::{self, ProxySettings, SERVICE, STACK},
     service::networks,
 };
 use skep_proto::swarmkit::{

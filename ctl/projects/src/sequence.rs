@@ -24,7 +24,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::listed;
-use skep_objects::{autoscale::replicas, volumes::spec_name};
+use skep_objects::{service::autoscale::replicas, volumes::spec_name};
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, DeploymentRequest, deployment_request::Source},
     swarmkit::ServiceSpec,

@@ -22,10 +22,11 @@ use skep_deployer::{
     references::container,
 };
 use skep_objects::{
-    cron::is_scheduled,
-    htpasswd,
-    https_route::{password_secret, set_password_secret},
-    service::is_job,
+    https::{
+        htpasswd,
+        https_route::{password_secret, set_password_secret},
+    },
+    service::{cron::is_scheduled, is_job},
 };
 use skep_proto::{
     skep::SpecChange,

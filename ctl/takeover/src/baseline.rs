@@ -17,7 +17,9 @@ use skep_ctl_operations::{
 };
 use skep_deployer::{history::is_copy, payload::StoredPayload};
 use skep_objects::{
-    cron::is_scheduled, labels, settings::ServiceSettings, update_phase::UpdatePhase,
+    labels,
+    service::{cron::is_scheduled, update_phase::UpdatePhase},
+    settings::ServiceSettings,
 };
 use skep_proto::{
     pairing::PLACEMENT_ROLE_LABEL,

@@ -4,11 +4,12 @@ use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     cluster::label,
-    cron::is_scheduled,
-    image_cleanup::{self, ImageCleanup},
-    service::is_job,
+    images::{
+        image_cleanup::{self, ImageCleanup},
+        swarm_images::Name,
+    },
+    service::{cron::is_scheduled, is_job},
     settings::SETTINGS,
-    swarm_images::Name,
 };
 use skep_proto::{
     skep::{LocalVolume, User},

@@ -9,14 +9,11 @@ use std::collections::{BTreeSet, HashMap};
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::command;
 use skep_objects::{
-    constraint::Constraints,
-    cron::{is_scheduled, is_suspended},
-    holder,
-    node::{engine_version, is_paired_daemon, runs_tasks},
+    node::{constraint::Constraints, engine_version, is_paired_daemon, runs_tasks},
+    service::cron::{is_scheduled, is_suspended},
     settings::ServiceSettings,
-    task::{is_alive, state},
-    volumes::{is_per_task, mounts},
-    writers::mounted_volumes,
+    task::{holder, is_alive, state},
+    volumes::{is_per_task, mounts, writers::mounted_volumes},
 };
 use skep_placement::waits_for_data;
 use skep_proto::{

@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use skep_ca::Clock;
-use skep_objects::{
+use skep_objects::task::{
     containers::is_running,
+    is_on_lost_node, is_on_worker,
     stop_time::{grace_period, kill_error},
-    task::{is_on_lost_node, is_on_worker},
     task_end,
 };
 use skep_proto::{

@@ -9,7 +9,7 @@ use std::{
 
 use skep_holder::TUNNELS;
 use skep_host::{replace_file, spawn_blocking};
-use skep_objects::holder::FILES;
+use skep_objects::task::holder::FILES;
 use tracing::debug;
 
 use crate::pace::Pace;
@@ -69,7 +69,7 @@ fn copy_records(current: &Path, saved: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use skep_objects::holder;
+    use skep_objects::task::holder;
 
     use super::*;
 

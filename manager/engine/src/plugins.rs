@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header;
 use serde_json::Value;
 use skep_engine_api::server::engine::{Engine, get};
-use skep_objects::plugins::is_same;
+use skep_objects::node::plugins::is_same;
 use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use skep_proto::codec::call_encoded;
 use tonic::{Status, client::Grpc, transport::Channel};

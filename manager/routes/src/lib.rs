@@ -17,7 +17,7 @@ use skep_netlink::{
     links::{self, Link},
     routes::{self, Kind, Route as KernelRoute},
 };
-use skep_objects::subnets::{is_bridge_of_engine, is_specific_route};
+use skep_objects::network::subnets::{is_bridge_of_engine, is_specific_route};
 use skep_proto::skep::{MachineRoutes, machine_routes::Route};
 use skep_records::machine_routes::ROUTES_MAX;
 

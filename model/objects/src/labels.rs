@@ -14,12 +14,12 @@ pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 pub const FILES_DIGEST: &str = "org.skep.files";
 /// A label of containers of `skep up`: the names of the service that lead to the container itself.
 pub const OWN_NAMES: &str = "org.skep.own-names";
-/// A label of services of `skep up`; see [`crate::host_names`].
+/// A label of services of `skep up`; see [`crate::task::host_names`].
 pub const HOST_NAMES: &str = "org.skep.host-names";
 /// A label of services of `skep up`: the fixed addresses of the project on their networks, with
-/// commas; see [`crate::fixed_addresses::reserved`].
+/// commas; see [`crate::network::fixed_addresses::reserved`].
 pub const RESERVED_ADDRESSES: &str = "org.skep.reserved-addresses";
-/// A label that the leader gives a service with its first volume; see [`crate::sticky`].
+/// A label that the leader gives a service with its first volume; see [`crate::volumes::sticky`].
 pub const STICKY_BY_DEFAULT: &str = "org.skep.sticky";
 /// A label of services of `skep up --in-place`: the project's folder. Backups cover its mounts.
 pub const PROJECT_FOLDER: &str = "org.skep.folder";

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use skep_objects::{
     backups::{BackupPolicy, Unsaved},
     cluster,
-    constraint::Constraints,
-    data_group::DataGroup,
-    node::machines,
+    node::{constraint::Constraints, machines},
     settings::ServiceSettings,
-    sticky::is_sticky_in,
-    volumes::{Mounted, of_slot, other_data, slots, spec_name},
+    volumes::{
+        Mounted, data_group::DataGroup, of_slot, other_data, slots, spec_name, sticky::is_sticky_in,
+    },
 };
 use skep_proto::{
     local_data::spec_needs_local_data,

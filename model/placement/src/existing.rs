@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    containers::tasks_of,
     service::is_global,
-    task::{is_alive, is_on_worker},
+    task::{containers::tasks_of, is_alive, is_on_worker},
     volumes::mounts_any,
 };
 use skep_proto::{skep::VolumePin, swarmkit::Service};

@@ -1,10 +1,10 @@
 //! The pins of volumes: the nodes on which the tasks that mount them must run.
 
 use skep_objects::{
-    data_group::DataGroup,
     names,
-    volumes::{of_slot, of_task, other_data, service_name},
-    writers::mounted_volumes,
+    volumes::{
+        data_group::DataGroup, of_slot, of_task, other_data, service_name, writers::mounted_volumes,
+    },
 };
 use skep_proto::{
     ids::NodeId,

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    host_paths::{self, had_paths, is_compose, lacked_path},
     names,
     node::is_down_or_removed,
-    one_off::as_task_of_slot,
-    sticky::is_sticky,
-    task::{is_on_worker, is_wanted, state},
-    task_source::TaskSource,
-    volumes::{must_stop, of_slot, of_task},
+    service::one_off::as_task_of_slot,
+    task::{is_on_worker, is_wanted, state, task_source::TaskSource},
+    volumes::{
+        host_paths::{self, had_paths, is_compose, lacked_path},
+        must_stop, of_slot, of_task,
+        sticky::is_sticky,
+    },
 };
 use skep_proto::{
     ids::NodeId,

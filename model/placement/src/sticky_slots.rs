@@ -1,6 +1,6 @@
 //! The nodes of sticky slots.
 
-use skep_objects::{host_paths::HostPath, names};
+use skep_objects::{names, volumes::host_paths::HostPath};
 use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Node};
 use skep_records::{ReadError, RecordError, delete, list_readable, save, volumes::slot_key};
 use skep_store::{Tables, Tx};

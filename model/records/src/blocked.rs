@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::SHA256;
 use prost::Message as _;
-use skep_objects::{api_role::is_limited, labels::STACK};
+use skep_objects::{labels::STACK, service::api_role::is_limited};
 use skep_proto::{
     pairing::mounts_docker_socket,
     skep::{BlockedSpec, BlockedSpecs},

@@ -1,6 +1,6 @@
 //! The runs of scheduled jobs.
 
-use skep_objects::cron::is_scheduled;
+use skep_objects::service::cron::is_scheduled;
 use skep_proto::{
     skep::{JobRun, JobSchedule},
     swarmkit::Service,

@@ -3,7 +3,10 @@
 //! A record that cannot be read counts as absent, as for a machine without `skepd`.
 
 use ipnet::IpNet;
-use skep_objects::{cluster, overlay::DEFAULT_MTU, subnets};
+use skep_objects::{
+    cluster,
+    network::{overlay::DEFAULT_MTU, subnets},
+};
 use skep_proto::{
     skep::{MachineRoutes, machine_routes::Route},
     swarmkit::{Network, Node},

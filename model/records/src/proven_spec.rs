@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message as _;
-use skep_objects::containers::tasks_of;
+use skep_objects::task::containers::tasks_of;
 use skep_proto::{
     skep::ProvenSpec,
     swarmkit::{Placement, Service, ServiceSpec, TaskSpec},

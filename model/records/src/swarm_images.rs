@@ -2,8 +2,8 @@
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE};
 use skep_objects::{
+    images::swarm_images::{HOST, Name, pinned},
     quote::bare,
-    swarm_images::{HOST, Name, pinned},
 };
 use skep_proto::{
     skep::{ImageBackup, SwarmImage},

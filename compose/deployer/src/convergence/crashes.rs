@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use skep_objects::{
-    task::created_at,
+use skep_objects::task::{
+    created_at,
     task_end::{has_crashed, run_time, status_time, system_time},
 };
 use skep_proto::swarmkit::{Service, Task};
@@ -37,7 +37,7 @@ pub fn watch_time<'t>(
 mod tests {
     use std::time::UNIX_EPOCH;
 
-    use skep_objects::task_end::record;
+    use skep_objects::task::task_end::record;
     use skep_proto::swarmkit::{Meta, TaskState, TaskStatus};
 
     use super::*;

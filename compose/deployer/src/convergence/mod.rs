@@ -10,15 +10,19 @@ use std::{
 };
 
 use skep_objects::{
-    cron::is_scheduled,
     labels::{self, PRE_START_DONE},
-    one_off::is_only_attempt,
-    readiness::{awaited_port, is_ready},
-    service::is_global,
-    slot_failures::failure_times,
-    task::{created_at, ended_by_itself},
-    task_end::{has_completed, is_stopped_server},
-    update_phase::{UpdatePhase, last_error},
+    service::{
+        cron::is_scheduled,
+        is_global,
+        one_off::is_only_attempt,
+        readiness::{awaited_port, is_ready},
+        update_phase::{UpdatePhase, last_error},
+    },
+    task::{
+        created_at, ended_by_itself,
+        slot_failures::failure_times,
+        task_end::{has_completed, is_stopped_server},
+    },
 };
 use skep_proto::{
     canary::{is_holding, step_message},

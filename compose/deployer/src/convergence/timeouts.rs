@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use skep_objects::{service::replacement_time, update_phase::UpdatePhase};
+use skep_objects::service::{replacement_time, update_phase::UpdatePhase};
 use skep_proto::swarmkit::{Service, ServiceSpec, UpdateConfig, Version};
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use skep_objects::one_off::{Purpose, purpose_of_service};
+use skep_objects::service::one_off::{Purpose, purpose_of_service};
 use skep_proto::{
     skep::StackService,
     swarmkit::{Service, ServiceSpec},

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use skep_objects::{
-    data_group::{DataGroup, outline},
     task::{is_alive, is_on_worker},
-    volumes::{service_name, spec_name},
+    volumes::{
+        data_group::{DataGroup, outline},
+        service_name, spec_name,
+    },
 };
 use skep_placement::{Members, Subject, locate, pins};
 use skep_proto::{

@@ -1,7 +1,7 @@
 //! The kind of a stack. `skep up` and `stack deploy` give one file different meanings, so that the
 //! other command would start services without their data.
 
-use skep_objects::{host_paths::is_compose, volumes::spec_name};
+use skep_objects::volumes::{host_paths::is_compose, spec_name};
 use skep_proto::{
     skep::StackService,
     swarmkit::{Service, ServiceSpec},

@@ -24,8 +24,8 @@ use std::{
 use prost::Message as _;
 use rand::Rng;
 use skep_objects::{
-    https_route, project_networks,
-    spec_change::{first_spec, stored_spec},
+    https::{https_route, project_networks},
+    service::spec_change::{first_spec, stored_spec},
 };
 use skep_proto::{
     prost_types::Timestamp,
@@ -36,8 +36,7 @@ use skep_proto::{
     },
     swarmkit::{NetworkSpec, Service, ServiceSpec},
 };
-use skep_records::ReadResult as _;
-use skep_records::proxy_networks;
+use skep_records::{ReadResult as _, proxy_networks};
 use skep_store::Tables;
 
 use self::{

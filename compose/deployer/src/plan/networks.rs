@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use ipnet::IpNet;
 use skep_objects::{
-    encryption::{self, is_encrypted},
+    https::proxy,
     labels::{self, COMPOSE},
+    network::encryption::{self, is_encrypted},
     node::is_down,
-    proxy,
     task::{has_ended, is_attachment},
     volumes::spec_name,
 };

@@ -1,6 +1,6 @@
 //! The password and the allowed addresses of a site that a plan gives to another service.
 
-use skep_objects::https_route::{claims, is_protected, keep_protection, removed_protection};
+use skep_objects::https::https_route::{claims, is_protected, keep_protection, removed_protection};
 use skep_proto::{
     skep::{ChangeAction, ServiceChange},
     swarmkit::{Service, ServiceSpec},

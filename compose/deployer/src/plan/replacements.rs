@@ -1,8 +1,8 @@
 //! The networks that a plan replaces, and the services that are created again with them.
 
 use skep_objects::{
-    encryption::is_encrypted,
-    one_off::{Purpose, purpose_of_service},
+    network::encryption::is_encrypted,
+    service::one_off::{Purpose, purpose_of_service},
 };
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, NetworkChange, StackContent, StackService},

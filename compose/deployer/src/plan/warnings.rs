@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    https_route::{is_protected, open_ports},
-    project_networks,
-    warnings::of_spec,
-    writers::Writers,
+    https::{
+        https_route::{is_protected, open_ports},
+        project_networks,
+    },
+    service::warnings::of_spec,
+    volumes::writers::Writers,
 };
 use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use skep_objects::host_paths::removal_option;
-use skep_objects::writers::{OtherWriter, Writers};
+use skep_objects::volumes::{
+    host_paths::removal_option,
+    writers::{OtherWriter, Writers},
+};
 use skep_proto::{
     skep::{Deployment, StackService},
     swarmkit::{Service, ServiceSpec},

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use prost::Message as _;
 use skep_objects::{
-    labels::FILES_DIGEST, node::stock_manager, settings::ServiceSettings,
-    update_phase::UpdatePhase, volumes::mounts,
+    labels::FILES_DIGEST, node::stock_manager, service::update_phase::UpdatePhase,
+    settings::ServiceSettings, volumes::mounts,
 };
 use skep_placement::pins;
 use skep_proto::{

@@ -2,8 +2,10 @@
 
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
-    auto_update::has_data, containers::tasks_of, labels, swarm_images::has_registry, task::state,
-    update_phase::UpdatePhase,
+    images::{auto_update::has_data, swarm_images::has_registry},
+    labels,
+    service::update_phase::UpdatePhase,
+    task::{containers::tasks_of, state},
 };
 use skep_proto::{
     skep::{Deployment, DeploymentState, SavedVolume, StackService},

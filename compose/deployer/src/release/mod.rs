@@ -24,7 +24,7 @@ pub mod stop;
 
 use std::{cell::OnceCell, collections::HashMap};
 
-use skep_objects::{autoscale::replicas, labels::PRE_START_DONE};
+use skep_objects::{labels::PRE_START_DONE, service::autoscale::replicas};
 use skep_proto::{
     skep::{Deployment, DeploymentState, StackContent, StackService},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},

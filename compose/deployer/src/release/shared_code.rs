@@ -2,7 +2,9 @@
 //! files again. The others have started with the new files, so they must go back too.
 
 use skep_objects::{
-    auto_update::has_data, autoscale::replicas, labels::FILES_DIGEST, update_phase::UpdatePhase,
+    images::auto_update::has_data,
+    labels::FILES_DIGEST,
+    service::{autoscale::replicas, update_phase::UpdatePhase},
 };
 use skep_proto::{
     role_constraint::as_written,

@@ -4,8 +4,10 @@
 //! is scaled to 0, and the next start would run the failed spec.
 
 use skep_objects::{
-    auto_update::has_data, containers::tasks_of, settings::ServiceSettings, task::is_wanted,
-    update_phase::UpdatePhase,
+    images::auto_update::has_data,
+    service::update_phase::UpdatePhase,
+    settings::ServiceSettings,
+    task::{containers::tasks_of, is_wanted},
 };
 use skep_proto::{
     role_constraint::as_written,

@@ -8,13 +8,13 @@ use std::{cell::OnceCell, collections::BTreeMap, sync::Arc, time::Duration};
 
 use skep_objects::{
     cluster,
-    constraint::Constraints,
-    containers::tasks_of,
-    node::is_lost,
+    node::{constraint::Constraints, is_lost},
     service::{is_global, is_job},
-    sticky::is_sticky_in,
-    task::{is_alive, is_on_worker, is_wanted},
-    writers::{written_by_task, written_volumes},
+    task::{containers::tasks_of, is_alive, is_on_worker, is_wanted},
+    volumes::{
+        sticky::is_sticky_in,
+        writers::{written_by_task, written_volumes},
+    },
 };
 use skep_placement::{copies, pins};
 use skep_proto::swarmkit::{Node, Service, ServiceSpec, Task, TaskSpec};

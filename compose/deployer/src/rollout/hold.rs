@@ -1,7 +1,7 @@
 //! A step that fails must change nothing. So until all steps have succeeded, a deployment touches
 //! only what they need.
 
-use skep_objects::writers::written_volumes;
+use skep_objects::volumes::writers::written_volumes;
 use skep_proto::swarmkit::Service;
 
 use super::item::{Item, State};

@@ -18,7 +18,8 @@ use std::{
 
 use skep_input::duration::duration_text;
 use skep_objects::{
-    cron::is_scheduled, service::is_job, task_end::system_time, update_phase::UpdatePhase,
+    service::{cron::is_scheduled, is_job, update_phase::UpdatePhase},
+    task::task_end::system_time,
 };
 use skep_proto::{
     prost_types::Timestamp,

@@ -1,8 +1,10 @@
 //! The labels of Skep's route to a service. A mistake in one is reported with its line.
 
 use skep_objects::{
-    htpasswd,
-    https_route::{password_secret, set_password_secret},
+    https::{
+        htpasswd,
+        https_route::{password_secret, set_password_secret},
+    },
     labels::{HTTPS, HTTPS_PASSWORD},
     settings::ServiceSettings,
 };

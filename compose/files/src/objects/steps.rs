@@ -1,7 +1,7 @@
 //! The steps of `pre_start`: a job for each, which its service waits for.
 
 use skep_objects::{
-    one_off::{self, Purpose},
+    service::one_off::{self, Purpose},
     volumes::spec_name,
 };
 use skep_proto::{

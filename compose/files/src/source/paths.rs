@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use skep_objects::host_paths::binds_device;
+use skep_objects::volumes::host_paths::binds_device;
 
 use crate::{
     Error, Note,

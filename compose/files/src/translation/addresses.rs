@@ -9,8 +9,8 @@ use std::{
 };
 
 use skep_objects::{
-    fixed_addresses::{self, check_in_subnet, check_one_task},
     labels::RESERVED_ADDRESSES,
+    network::fixed_addresses::{self, check_in_subnet, check_one_task},
     service::spec_needs_ingress,
 };
 use skep_proto::swarmkit::{IpamConfig, NetworkSpec, ServiceSpec, endpoint_spec::ResolutionMode};

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::Path};
 
 use skep_objects::{
-    holder::Fields,
     labels::{self, AUTOSCALE_MAX},
+    task::holder::Fields,
     volumes::spec_name,
 };
 use skep_proto::swarmkit::{

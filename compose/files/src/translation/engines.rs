@@ -1,8 +1,8 @@
 //! Keeps services off the engines that would ignore one of their fields.
 
 use skep_objects::{
-    engine_fields::{SECURITY_ENGINE, SUBPATH_ENGINE, TMPFS_ENGINE},
     labels::{self, MIN_ENGINE},
+    task::engine_fields::{SECURITY_ENGINE, SUBPATH_ENGINE, TMPFS_ENGINE},
 };
 use skep_proto::swarmkit::{ContainerSpec, Mount, Privileges, privileges};
 

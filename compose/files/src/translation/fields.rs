@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use skep_objects::{holder, labels::HTTPS_PASSWORD, proxy::BRIDGE_LABEL};
+use skep_objects::{https::proxy::BRIDGE_LABEL, labels::HTTPS_PASSWORD, task::holder};
 
 use super::{draft::Draft, edit, report::Report};
 use crate::{

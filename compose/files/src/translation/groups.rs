@@ -6,10 +6,8 @@ use std::{
 };
 
 use skep_objects::{
-    host_paths,
     labels::{self, DATA_GROUP, STICKY},
-    sticky,
-    volumes::mounts,
+    volumes::{host_paths, mounts, sticky},
 };
 use skep_proto::{
     local_data::{is_disposable, is_local_data},

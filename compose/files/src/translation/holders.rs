@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use skep_objects::{
-    holder::{Fields, LABEL},
     labels::{self, DATA_GROUP, STICKY},
+    task::holder::{Fields, LABEL},
 };
 use skep_proto::swarmkit::update_config::UpdateOrder;
 

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
-    ipvs::{has_virtual_ip, is_missing_everywhere, is_needed_by},
+    https::proxy,
     labels::{self, STICKY, WITHOUT_IPVS},
-    proxy,
+    node::ipvs::{has_virtual_ip, is_missing_everywhere, is_needed_by},
     service::{is_ingress_port, spec_needs_ingress},
 };
 use skep_proto::swarmkit::{

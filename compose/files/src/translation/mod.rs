@@ -42,8 +42,8 @@ use std::{
 };
 
 use skep_objects::{
-    host_names::HostNames,
     labels::{self, COMPOSE},
+    task::host_names::HostNames,
 };
 use skep_proto::{
     skep::{IpvsSupport, ProjectNetwork, ProjectRecord, VolumeFiles, project_record::Folder},

@@ -3,9 +3,8 @@
 use std::net::IpAddr;
 
 use skep_objects::{
-    https::{is_routed, sites},
+    https::{is_routed, proxy, sites},
     labels::HTTPS,
-    proxy,
 };
 use skep_proto::{skep::ProjectNetwork, swarmkit::NetworkAttachmentConfig};
 

@@ -7,9 +7,9 @@ use std::{
 };
 
 use skep_objects::{
-    https_route,
+    https::https_route,
     labels::{LOCAL_PORTS, STICKY},
-    local_ports::{LocalPort, PORTS_MAX},
+    network::local_ports::{LocalPort, PORTS_MAX},
     service::is_ingress_port,
 };
 use skep_proto::swarmkit::{PortConfig, port_config::Protocol};

@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use skep_objects::{one_off, volumes::mounts};
+use skep_objects::{service::one_off, volumes::mounts};
 use skep_proto::{
     local_data::is_local_data,
     skep::project_record,

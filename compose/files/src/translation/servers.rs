@@ -2,7 +2,8 @@
 //! same, and the idle connections of its clients stay open.
 
 use skep_objects::{
-    host_names::HostNames, labels::HOST_NAMES, ports::KEEPALIVE_SYSCTL, volumes::spec_name,
+    labels::HOST_NAMES, network::ports::KEEPALIVE_SYSCTL, task::host_names::HostNames,
+    volumes::spec_name,
 };
 use skep_proto::{
     local_data::is_disposable,

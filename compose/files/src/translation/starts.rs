@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::{host_names::HostNames, labels::OWN_NAMES, service::is_job_spec};
+use skep_objects::{labels::OWN_NAMES, service::is_job_spec, task::host_names::HostNames};
 use skep_proto::swarmkit::{ContainerSpec, HealthConfig};
 
 use super::{Context, draft::Draft, report::Report};

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    https::{is_routed, router_labels, sites},
+    https::{is_routed, proxy, router_labels, sites},
     labels::boolean,
-    proxy,
 };
 use skep_proto::swarmkit::port_config::Protocol;
 

@@ -1,6 +1,6 @@
 //! Lets the updates of a site start the new task first, so that no request fails.
 
-use skep_objects::{holder, https::is_routed, labels::DRAIN_DELAY, readiness};
+use skep_objects::{https::is_routed, labels::DRAIN_DELAY, service::readiness, task::holder};
 use skep_proto::swarmkit::{
     UpdateConfig, mount::Type, port_config::PublishMode, service_spec::Mode,
     update_config::UpdateOrder,

@@ -10,9 +10,11 @@ use skep_ctl_base::{
 use skep_ctl_operations::repository::rows::{age, name_with_slot};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    backup_verdict::failed_drills,
-    backups::{BackupPolicy, Selection, is_declined, written_data},
-    data_names, labels,
+    backups::{
+        BackupPolicy, Selection, backup_verdict::failed_drills, data_names, is_declined,
+        written_data,
+    },
+    labels,
     settings::ServiceSettings,
     volumes::{of_slot, slots, spec_name},
 };

@@ -1,6 +1,6 @@
 //! `rm --dry-run` for secrets, configs and networks.
 
-use skep_objects::{cluster_volumes, https_route::password_secret};
+use skep_objects::{https::https_route::password_secret, volumes::cluster_volumes};
 use skep_proto::swarmkit::{ListVolumesRequest, Secret, Service, Volume};
 
 use super::all_done;

@@ -6,7 +6,7 @@ use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use serde::Serialize;
 use skep_docker_json::words;
-use skep_objects::{node::is_simulated, update_phase::UpdatePhase};
+use skep_objects::{node::is_simulated, service::update_phase::UpdatePhase};
 use skep_proto::{
     lost_nodes::held_reason,
     moves::Drain,
@@ -231,7 +231,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
         version: index(&service.spec_version),
         previous_version: index(&service.previous_spec_version),
         has_previous: service.previous_spec.is_some(),
-        scheduled: skep_objects::cron::is_scheduled(service),
+        scheduled: skep_objects::service::cron::is_scheduled(service),
         has_local_data: skep_proto::local_data::needs_local_data(service),
         has_health_check: checks.is_some_and(|c| c.test.first().is_some_and(|test| test != "NONE")),
         cpu: reserved.nano_cpus,

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use skep_ctl_base::{connect::Connection, errors::one_line};
-use skep_objects::{stop_time::kill_error, task::is_on_worker, volumes::service_name};
+use skep_objects::{
+    task::{is_on_worker, stop_time::kill_error},
+    volumes::service_name,
+};
 use skep_proto::swarmkit::{Task, WatchMessage, object::Object, select_by::By};
 use tokio::time::timeout;
 use tonic::Streaming;

@@ -9,8 +9,10 @@ use skep_client::log_stream::LogStream;
 use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_objects::{
     names,
-    task::{created_at, is_of_job, state},
-    task_end::{has_exited, status_time},
+    task::{
+        created_at, is_of_job, state,
+        task_end::{has_exited, status_time},
+    },
 };
 use skep_proto::{
     log_notice::is_notice,

@@ -8,7 +8,9 @@ use skep_ctl_base::{
     objects::Stored as _,
     wait::Wait,
 };
-use skep_objects::{ipvs::is_missing_everywhere, local_ports, service::needs_ingress};
+use skep_objects::{
+    network::local_ports, node::ipvs::is_missing_everywhere, service::needs_ingress,
+};
 use skep_proto::{
     skep::{ListServiceHealthRequest, ServiceHealth},
     swarmkit::Service,

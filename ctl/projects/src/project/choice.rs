@@ -7,7 +7,7 @@ use skep_ctl_base::{
     objects::Stored as _,
 };
 use skep_ctl_services::container::ProjectChoice;
-use skep_objects::one_off::purpose_of_service;
+use skep_objects::service::one_off::purpose_of_service;
 use skep_proto::swarmkit::Service;
 
 use crate::stack::list::services;

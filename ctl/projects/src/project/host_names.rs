@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_ctl_operations::task;
 use skep_objects::{
-    containers::{container_id, is_running},
-    host_names::HostNames,
     labels::{self, HOST_NAMES, OWN_NAMES},
-    task::created_at,
+    task::{
+        containers::{container_id, is_running},
+        created_at,
+        host_names::HostNames,
+    },
     volumes::{mounts, service_name},
 };
 use skep_proto::swarmkit::{ServiceSpec, Task, list_tasks_request::Filters};
@@ -52,7 +54,7 @@ fn host_name(task: &Task) -> Option<String> {
     let (container, id) = (task.spec.as_deref()?.container()?, container_id(task)?);
     if container.hostname.is_empty() {
         // After a rollback, the task may be newer than the spec of its service.
-        let from_label = skep_objects::host_names::of_task(task);
+        let from_label = skep_objects::task::host_names::of_task(task);
         return from_label.or_else(|| id.get(..ID_CHARS).map(str::to_owned));
     }
     let mut own_names = container.labels.get(OWN_NAMES)?.split(',');

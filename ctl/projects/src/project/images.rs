@@ -23,9 +23,9 @@ use skep_deployer::{
 };
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
+    images::swarm_images::{Name, has_registry},
     labels::{self, DATA_GROUP},
     service::is_job_spec,
-    swarm_images::{Name, has_registry},
     volumes::mounts,
 };
 use skep_proto::{

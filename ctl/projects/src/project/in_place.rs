@@ -8,7 +8,7 @@ use skep_ctl_base::{
     resolve::resolve_node,
 };
 use skep_ctl_operations::task;
-use skep_objects::containers::is_running;
+use skep_objects::task::containers::is_running;
 use skep_proto::{skep::project_record::Folder, swarmkit::list_tasks_request::Filters};
 
 use super::stored_project::StoredProject;

@@ -17,12 +17,16 @@ use skep_ctl_operations::{
 };
 use skep_deployer::content::name;
 use skep_objects::{
-    autoscale::replicas,
-    cron::{is_scheduled, is_suspended},
-    holder::{needs_owner, owner_of},
-    service::is_job,
-    task::is_alive,
-    update_phase::UpdatePhase,
+    service::{
+        autoscale::replicas,
+        cron::{is_scheduled, is_suspended},
+        is_job,
+        update_phase::UpdatePhase,
+    },
+    task::{
+        holder::{needs_owner, owner_of},
+        is_alive,
+    },
 };
 use skep_proto::{
     skep::{StackService, StopServiceRequest},

@@ -21,9 +21,8 @@ use skep_ctl_base::{
 };
 use skep_deployer::{content::listed, history::Record};
 use skep_objects::{
-    autoscale::replicas,
     labels::FILES_DIGEST,
-    one_off,
+    service::{autoscale::replicas, one_off},
     volumes::{mounts, spec_name},
 };
 use skep_proto::{

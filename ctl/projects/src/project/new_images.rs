@@ -14,8 +14,10 @@ use skep_ctl_services::service::registry::{
 use skep_deployer::content::listed;
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
-    auto_update::{DataFormat, FormatRisk, other_debian_clause},
-    swarm_images::{has_registry, platform_names},
+    images::{
+        auto_update::{DataFormat, FormatRisk, other_debian_clause},
+        swarm_images::{has_registry, platform_names},
+    },
     volumes::{mounts, spec_name},
 };
 use skep_proto::{

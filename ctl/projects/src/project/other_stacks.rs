@@ -11,7 +11,7 @@ use skep_ctl_base::{
 };
 use skep_objects::{
     labels::{self, COMPOSE, STACK},
-    one_off,
+    service::one_off,
 };
 use skep_proto::{local_data::needs_local_data, swarmkit::Service};
 

@@ -17,10 +17,10 @@ use skep_ctl_operations::{
 };
 use skep_ctl_services::service::old_images::OldImages;
 use skep_objects::{
-    auto_update::has_data,
     backups::{Unsaved, WrittenData, is_declined},
-    containers::is_running,
+    images::auto_update::has_data,
     service::is_job,
+    task::containers::is_running,
 };
 use skep_proto::{
     skep::{
@@ -167,7 +167,7 @@ pub fn status(service: &Service, health: &ServiceHealth) -> String {
 }
 
 fn shown_ports(service: &Service) -> String {
-    let local = skep_objects::local_ports::of_service(service).into_iter().map(|port| {
+    let local = skep_objects::network::local_ports::of_service(service).into_iter().map(|port| {
         format!("{}->{}/{}", port.address, port.target, if port.is_udp { "udp" } else { "tcp" })
     });
     let published = Some(ports::shown(published(service))).filter(|text| !text.is_empty());

@@ -7,8 +7,10 @@ use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
 use skep_ctl_operations::task;
 use skep_objects::{
     service::is_job_spec,
-    task::state,
-    task_end::{has_finished, is_stopped_server},
+    task::{
+        state,
+        task_end::{has_finished, is_stopped_server},
+    },
     volumes::spec_name,
 };
 use skep_proto::{

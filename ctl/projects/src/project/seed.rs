@@ -19,7 +19,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_folder_copy::{archive, measure};
-use skep_objects::{
+use skep_objects::volumes::{
     data_group::{DataGroup, outline},
     writers::mounted_volumes,
 };

@@ -11,7 +11,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::Requester;
 use skep_deployer::content::{listed, name};
-use skep_objects::{proxy, swarm_images::has_registry};
+use skep_objects::{https::proxy, images::swarm_images::has_registry};
 use skep_proto::{
     skep::{
         project_input::Kind as InputKind,

@@ -14,12 +14,13 @@ use skep_ctl_base::{
 };
 use skep_objects::{
     backups::{BackupPolicy, CANNOT_SAVE},
-    data_group::DataGroup,
-    host_paths::{self, is_compose},
     labels::{STACK, VOLUME_BACKUP_ONLY},
-    sticky,
-    volumes::{mounts, spec_name},
-    writers::mounted_volumes,
+    volumes::{
+        data_group::DataGroup,
+        host_paths::{self, is_compose},
+        mounts, spec_name, sticky,
+        writers::mounted_volumes,
+    },
 };
 use skep_proto::{
     skep::{

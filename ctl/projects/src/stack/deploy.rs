@@ -10,7 +10,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_services::service::registry::is_resolving_by_default;
-use skep_objects::warnings::of_spec;
+use skep_objects::service::warnings::of_spec;
 
 use super::{
     builds::ProjectBuilds,

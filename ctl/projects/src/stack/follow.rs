@@ -26,8 +26,10 @@ use skep_deployer::{
     history::{History, is_unfinished},
 };
 use skep_input::duration::duration;
-use skep_objects::project_networks;
-use skep_objects::{https::is_routed, update_phase::UpdatePhase};
+use skep_objects::{
+    https::{is_routed, project_networks},
+    service::update_phase::UpdatePhase,
+};
 use skep_proto::{
     canary::STEP_MESSAGE,
     skep::{

@@ -7,8 +7,7 @@ use skep_ctl_services::service::remove::is_anonymous;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     labels,
-    volumes::{is_per_task, mounts},
-    writers::mounted_volumes,
+    volumes::{is_per_task, mounts, writers::mounted_volumes},
 };
 use skep_proto::{
     local_data::is_local_data,

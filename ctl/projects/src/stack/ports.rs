@@ -14,7 +14,11 @@ use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _}
 use skep_ctl_operations::task;
 use skep_ctl_services::container::listeners;
 use skep_deployer::content::listed;
-use skep_objects::{containers::is_running, https, local_ports, task::created_at};
+use skep_objects::{
+    https,
+    network::local_ports,
+    task::{containers::is_running, created_at},
+};
 use skep_proto::{
     skep::{ChangeAction, DeploymentPlan, StackFile},
     swarmkit::{

@@ -23,7 +23,7 @@ use skep_deployer::{
     steps::is_step,
 };
 use skep_docker_json as shapes;
-use skep_objects::host_paths::removal_option;
+use skep_objects::volumes::host_paths::removal_option;
 use skep_proto::{
     skep::{
         ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,

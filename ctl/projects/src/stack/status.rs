@@ -9,12 +9,11 @@ use skep_ctl_base::{
     output::{Column, Output, column},
     session::Session,
 };
-use skep_ctl_operations::fallback;
-use skep_ctl_operations::wait::WaitOptions;
+use skep_ctl_operations::{fallback, wait::WaitOptions};
 use skep_deployer::history::{History, Record, state_word};
 use skep_docker_json::{time, words};
 use skep_input::duration::duration;
-use skep_objects::{host_paths::is_compose, names, update_phase::UpdatePhase};
+use skep_objects::{names, service::update_phase::UpdatePhase, volumes::host_paths::is_compose};
 use skep_proto::{
     skep::{Deployment, DeploymentPlan, DeploymentState, ServiceProgress},
     swarmkit::Service,

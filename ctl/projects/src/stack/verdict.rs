@@ -11,8 +11,8 @@ use skep_ctl_base::{
 use skep_ctl_operations::{task, wait::kill_warning};
 use skep_objects::{
     labels::STACK,
-    one_off::purpose_of_service,
-    task_end::{status_time, system_time},
+    service::one_off::purpose_of_service,
+    task::task_end::{status_time, system_time},
 };
 use skep_proto::{
     skep::{Deployment, service_health::Level},

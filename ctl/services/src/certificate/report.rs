@@ -9,7 +9,10 @@ use skep_ctl_base::{
     wait::{Progress, Stop, Wait},
 };
 use skep_ctl_operations::wait::WaitOptions;
-use skep_objects::{https::router_labels, https_route::restricts_access, labels};
+use skep_objects::{
+    https::{https_route::restricts_access, router_labels},
+    labels,
+};
 use skep_proto::{
     skep::{
         CertificateSummary, ListCertificatesRequest, RouteWarning, certificate_summary::Status,

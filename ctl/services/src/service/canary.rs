@@ -12,7 +12,7 @@ use skep_ctl_operations::{
     dry_run::DryRun,
     wait::{Operation, WaitOptions},
 };
-use skep_objects::{labels, names, update_phase::UpdatePhase};
+use skep_objects::{labels, names, service::update_phase::UpdatePhase};
 use skep_proto::{
     skep::{AbortCanariesRequest, CanarySelector, PromoteCanariesRequest, canary_selector::Target},
     swarmkit::Service,

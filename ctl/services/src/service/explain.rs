@@ -15,7 +15,7 @@ use skep_ctl_operations::{
     wait::health,
 };
 use skep_docker_json::{time, words};
-use skep_objects::{local_ports, volumes::mounts};
+use skep_objects::{network::local_ports, volumes::mounts};
 use skep_proto::skep::{
     ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, ServiceHealth,
     TaskExplanation, explain_request,

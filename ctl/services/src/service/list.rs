@@ -14,7 +14,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::task::{self, Listing, without_digest};
 use skep_docker_json as shapes;
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::service::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Service, list_service_statuses_response::ServiceStatus,
     list_tasks_request::Filters, service_spec::Mode,
@@ -145,7 +145,7 @@ impl Tasks {
 fn awaits_next_run(service: &Service, statuses: &[ServiceStatus]) -> bool {
     let is_running =
         |status: &ServiceStatus| status.service_id == service.id && status.running_tasks > 0;
-    skep_objects::cron::is_scheduled(service) && !statuses.iter().any(is_running)
+    skep_objects::service::cron::is_scheduled(service) && !statuses.iter().any(is_running)
 }
 
 /// `2/3`, of a job with how many are done, and with the limit for one node.

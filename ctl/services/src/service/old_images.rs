@@ -8,7 +8,7 @@ use skep_ctl_operations::task::{
     query::{FILTER_VALUES_MAX, brief_pages},
     without_digest,
 };
-use skep_objects::{task::state, update_phase::may_run_other_spec};
+use skep_objects::{service::update_phase::may_run_other_spec, task::state};
 use skep_proto::swarmkit::{Service, TaskSpec, TaskState, list_tasks_request::Filters};
 
 /// The number of running tasks of one service for each such image.

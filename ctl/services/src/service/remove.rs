@@ -8,7 +8,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::{dry_run::DryRun, task};
-use skep_objects::{containers::is_running, volumes::mounts};
+use skep_objects::{task::containers::is_running, volumes::mounts};
 use skep_proto::{
     local_data::{is_local_data, local_data},
     swarmkit::{Mount, Service, list_tasks_request::Filters, mount::Type},

@@ -19,8 +19,9 @@ use skep_ctl_operations::{
 };
 use skep_deployer::references::container;
 use skep_diagnosis::finding::shortened;
-use skep_docker_json::{self as shapes, time};
-use skep_objects::spec_change::stored_spec;
+use skep_docker_json as shapes;
+use skep_docker_json::time;
+use skep_objects::service::spec_change::stored_spec;
 use skep_proto::{
     skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision, SpecChange},
     swarmkit::{Service, ServiceSpec},

@@ -16,7 +16,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::{task, wait::WaitOptions};
 use skep_docker_json::time;
 use skep_input::duration::duration_text;
-use skep_objects::cron::is_scheduled;
+use skep_objects::service::cron::is_scheduled;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{JobRun, JobRunState, ListRunsRequest, StartRunRequest},

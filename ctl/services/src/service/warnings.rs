@@ -4,9 +4,13 @@ use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _}
 use skep_ctl_operations::cluster::is_leader_stock;
 use skep_deployer::{losses, release::older_image_warning};
 use skep_objects::{
-    auto_update::has_data, backups::BackupPolicy, https_route::removed_protection, labels,
-    settings::SETTINGS, sticky, update_phase::UpdatePhase, volumes::of_slot, warnings::of_spec,
-    writers::may_add_writer,
+    backups::BackupPolicy,
+    https::https_route::removed_protection,
+    images::auto_update::has_data,
+    labels,
+    service::{update_phase::UpdatePhase, warnings::of_spec},
+    settings::SETTINGS,
+    volumes::{of_slot, sticky, writers::may_add_writer},
 };
 use skep_placement::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use skep_proto::{

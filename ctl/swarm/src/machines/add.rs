@@ -6,7 +6,7 @@ use skep_ca::Role;
 use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote::ssh::SshHost, target::Target,
 };
-use skep_objects::{encryption::is_public, time::unix_seconds};
+use skep_objects::{network::encryption::is_public, time::unix_seconds};
 use skep_proto::{
     skep::{DiagnosisReportRequest, GetKeysRequest, GetStatusResponse, JoinRequest},
     swarmkit::raft_member_status::Reachability,

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use skep_ctl_base::remote::ssh::SshHost;
-use skep_objects::encryption::is_public;
+use skep_objects::network::encryption::is_public;
 use tokio::net::lookup_host;
 
 const VPN: &str = "connect the machines through a VPN such as WireGuard or Tailscale";

@@ -14,8 +14,9 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::cluster::cluster;
 use skep_objects::{
-    cluster::DEFAULT_DATA_PATH_PORT, encryption::is_public, network::is_ingress, node::GOSSIP_PORT,
-    overlay::Overlay,
+    cluster::DEFAULT_DATA_PATH_PORT,
+    network::{encryption::is_public, is_ingress, overlay::Overlay},
+    node::GOSSIP_PORT,
 };
 use skep_proto::swarmkit::{Network, Node};
 use tokio::time::{Instant, sleep};

@@ -10,7 +10,7 @@ use skep_ctl_base::{
     question,
 };
 use skep_diagnosis::finding::shortened;
-use skep_objects::{names, subnets};
+use skep_objects::{names, network::subnets};
 use skep_proto::swarmkit::{Cluster, Network};
 
 use super::machine::{Machine, failed, run};

@@ -14,9 +14,8 @@ use skep_ctl_operations::{
 };
 use skep_objects::{
     https::is_proxy,
-    sticky::is_sticky_in,
     task::is_alive,
-    volumes::{Mounted, of_task},
+    volumes::{Mounted, of_task, sticky::is_sticky_in},
 };
 use skep_proto::{
     local_data::{is_disposable, local_data},

@@ -8,7 +8,10 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::task::{Names, name, query::list};
-use skep_objects::{constraint::Constraints, node::is_drained, task::is_alive};
+use skep_objects::{
+    node::{constraint::Constraints, is_drained},
+    task::is_alive,
+};
 use skep_proto::swarmkit::{
     Node, NodeSpec, Service, Task, list_tasks_request::Filters, node_spec::Availability,
 };

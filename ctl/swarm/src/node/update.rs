@@ -12,7 +12,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::cluster::update_node;
-use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
+use skep_objects::images::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
 use super::{

@@ -6,11 +6,13 @@ use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
 use skep_ctl_operations::cluster::{cluster, set_fast_timing, update_cluster};
 use skep_input::duration::duration_text;
 use skep_objects::{
-    auto_update::CHECKS_LABEL,
     cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL},
-    encryption,
-    image_cleanup::{self, ImageCleanup},
-    swarm_images::{QUOTA_LABEL, parse_quota},
+    images::{
+        auto_update::CHECKS_LABEL,
+        image_cleanup::{self, ImageCleanup},
+        swarm_images::{QUOTA_LABEL, parse_quota},
+    },
+    network::encryption,
 };
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,

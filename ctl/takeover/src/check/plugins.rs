@@ -7,7 +7,7 @@ use serde_json::Value;
 use skep_diagnosis::{Finding, Id, Risk, finding::shortened, socket_mounts, title};
 use skep_objects::{
     names::hostname,
-    plugins::{PluginKind, in_use, managers_without},
+    node::plugins::{PluginKind, in_use, managers_without},
 };
 use skep_proto::pairing::is_docker_socket;
 use tokio::time::timeout;

@@ -10,7 +10,7 @@ use skep_ctl_base::{
     objects::Stored as _,
 };
 use skep_diagnosis::{finding::shortened, socket_mounts::old_connections};
-use skep_objects::plugins::in_use;
+use skep_objects::node::plugins::in_use;
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket, partner_id},
     skep::{DiagnoseRequest, DiagnosisManager},

@@ -12,7 +12,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::{backup::save, cluster::pinned_volumes, task};
 use skep_diagnosis::{Severity, finding::counted};
 use skep_docker_json::words;
-use skep_objects::cluster_volumes;
+use skep_objects::volumes::cluster_volumes;
 use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request::Filters};
 use tonic::Code;
 

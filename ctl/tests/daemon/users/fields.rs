@@ -57,7 +57,7 @@ fn label(spec: &mut ServiceSpec, key: &str, value: &str) {
 }
 
 fn hold(spec: &mut ServiceSpec, fields: &str) {
-    container(spec).labels.insert(skep_objects::holder::LABEL.to_owned(), fields.to_owned());
+    container(spec).labels.insert(skep_objects::task::holder::LABEL.to_owned(), fields.to_owned());
 }
 
 fn privileges(spec: &mut ServiceSpec) -> &mut swarmkit::Privileges {

@@ -176,7 +176,8 @@ impl World {
         // A call may have stopped the service, and later ones need its task.
         let listed = control.list_services(swarmkit::ListServicesRequest::default()).await;
         for service in listed.unwrap().into_inner().services {
-            let replicas = service.spec.as_ref().and_then(skep_objects::autoscale::replicas);
+            let replicas =
+                service.spec.as_ref().and_then(skep_objects::service::autoscale::replicas);
             if skep_objects::names::service(&service) == name && replicas == Some(0) {
                 let request = swarmkit::RemoveServiceRequest { service_id: service.id };
                 control.remove_service(request).await.unwrap();

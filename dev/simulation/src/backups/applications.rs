@@ -1,7 +1,7 @@
 //! The services of a history, and what their data must be.
 
 use rand::{RngExt as _, rngs::StdRng};
-use skep_objects::{data_names, labels};
+use skep_objects::{backups::data_names, labels};
 use skep_proto::swarmkit::{
     Annotations, ContainerSpec, Mount, ReplicatedService, ServiceSpec, TaskSpec,
     mount::{BindOptions, Type},

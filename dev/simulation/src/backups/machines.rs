@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use prost::Message as _;
-use skep_objects::data_names;
+use skep_objects::backups::data_names;
 use skep_proto::skep::{
     DataMark, DrillCommand, DrillResult, FoundData, FoundPaths, NodeReport, ReportedVolume,
     ResticAccess, ResticProgress, VolumeCommand, VolumeFacts, VolumeReport, found_paths::State,

@@ -18,8 +18,8 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_control::control::service as services;
 use skep_objects::{
-    containers::{is_running, service, tasks_of},
     labels,
+    task::containers::{is_running, service, tasks_of},
     time::unix_seconds,
     volumes::spec_name,
 };

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use skep_node::daemon::State;
-use skep_objects::{clones, node::is_down};
+use skep_objects::node::{clones, is_down};
 use skep_proto::{
     ids::TaskId,
     swarmkit::{Node, TaskState},

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use skep_objects::{autoscale::replicas, labels};
+use skep_objects::{labels, service::autoscale::replicas};
 use skep_proto::swarmkit::Service;
 
 use super::change::Change;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_objects::{service::is_job, update_phase::UpdatePhase};
+use skep_objects::service::{is_job, update_phase::UpdatePhase};
 use skep_proto::swarmkit::{Service, Task, TaskSpec, TaskState};
 
 use super::change::{Change, container, describe_task, state, task_spec};

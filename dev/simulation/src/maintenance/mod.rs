@@ -11,7 +11,7 @@ use std::time::Duration;
 use rand::{RngExt as _, rngs::StdRng};
 use skep_agent::simulated::script::{self, CRASHING_DIGEST};
 use skep_deployer::{names::STACK_LABEL, references::container};
-use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, labels};
+use skep_objects::{images::auto_update::REBOOT_WINDOW_LABEL, labels};
 use skep_proto::{
     skep::{StackFile, StackService, deployment_request::Source, image_update::Phase},
     swarmkit::{Mount, Node, Service, ServiceSpec, mount},

@@ -1,7 +1,7 @@
 //! Cluster volumes of each kind, and services that compete for them.
 
 use rand::{RngExt as _, rngs::StdRng};
-use skep_objects::cluster_volumes::{availability, name, status_on};
+use skep_objects::volumes::cluster_volumes::{availability, name, status_on};
 use skep_proto::{
     skep::DetachVolumeRequest,
     swarmkit::{

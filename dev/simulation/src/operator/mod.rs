@@ -19,7 +19,7 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom as _, IteratorRandom as _},
 };
-use skep_objects::update_phase::UpdatePhase;
+use skep_objects::service::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{Network, Node, NodeRole, Secret, Service, node_spec::Availability};
 use skep_store::{By, Object, Tables};
 use tokio::task::JoinHandle;

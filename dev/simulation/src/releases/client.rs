@@ -11,7 +11,10 @@ use skep_deployer::{
     files,
     history::{History, Record, is_unfinished},
 };
-use skep_objects::{data_group::outline, update_phase::UpdatePhase, volumes::spec_name};
+use skep_objects::{
+    service::update_phase::UpdatePhase,
+    volumes::{data_group::outline, spec_name},
+};
 use skep_orchestrator::canary;
 use skep_proto::{
     skep::{

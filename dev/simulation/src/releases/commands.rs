@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use rand::{RngExt as _, seq::IteratorRandom as _};
 use skep_deployer::history::IMAGE_ORIGIN;
-use skep_objects::autoscale::replicas;
+use skep_objects::service::autoscale::replicas;
 use skep_proto::skep::{DeploymentPlan, DeploymentRequest};
 use tokio::time::sleep;
 

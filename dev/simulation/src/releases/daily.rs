@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 use skep_control::control::service as services;
-use skep_objects::containers::tasks_of;
+use skep_objects::task::containers::tasks_of;
 use skep_proto::{
     skep::{CreateOneOffRequest, DeploymentRequest, StartOneOffRequest},
     swarmkit::Service,

@@ -15,7 +15,7 @@ use prost::Message as _;
 use skep_ca::Clock;
 use skep_folder_copy::merge::Merge;
 use skep_objects::{
-    containers::is_running,
+    task::containers::is_running,
     volumes::{mounts, service_name},
 };
 use skep_proto::{

@@ -9,7 +9,7 @@ use skep_ca::Clock;
 use skep_deployments::Deployer;
 use skep_doctor::Facts;
 use skep_maintenance::{Maintenance, Manager, RegistriesHandle};
-use skep_objects::containers::{is_running, service, tasks_of};
+use skep_objects::task::containers::{is_running, service, tasks_of};
 use skep_proto::{
     skep::{MachineCommand, ServiceHealth},
     swarmkit::Service,

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_client::containers::{self, FrameSender};
-use skep_objects::holder::is_holder;
+use skep_objects::task::holder::is_holder;
 use skep_proto::skep::{
     ContainerCall,
     ContainerOperation::{

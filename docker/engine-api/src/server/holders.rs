@@ -3,7 +3,7 @@
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
-use skep_objects::holder::{HELD_BY_LABEL, is_holder};
+use skep_objects::task::holder::{HELD_BY_LABEL, is_holder};
 
 use super::{
     engine::{Engine, get},

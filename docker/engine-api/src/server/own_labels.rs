@@ -4,8 +4,8 @@
 //! each run.
 
 use skep_objects::{
-    host_names,
     labels::{self, HOST_NAMES, STICKY_BY_DEFAULT},
+    task::host_names,
 };
 use skep_proto::swarmkit;
 use skep_records::is_reserved;

@@ -10,7 +10,7 @@ use axum::{
 };
 use http::{HeaderMap, StatusCode};
 use serde_json::json;
-use skep_objects::{autoscale, writers::may_add_writer};
+use skep_objects::{service::autoscale, volumes::writers::may_add_writer};
 use skep_proto::{
     interned::Interned,
     skep::PlanWritersRequest,
@@ -218,8 +218,11 @@ async fn create(
 
 /// Collects the warnings for a response. Returns `None` if there are none.
 fn warnings(of_image: Option<[String; 1]>, spec: &swarmkit::ServiceSpec) -> Option<Vec<String>> {
-    let all: Vec<String> =
-        of_image.into_iter().flatten().chain(skep_objects::warnings::of_spec(spec)).collect();
+    let all: Vec<String> = of_image
+        .into_iter()
+        .flatten()
+        .chain(skep_objects::service::warnings::of_spec(spec))
+        .collect();
     (!all.is_empty()).then_some(all)
 }
 
@@ -317,8 +320,8 @@ async fn update(
     let mut warnings = warnings(of_image, &spec);
     for compare in [
         autoscale::ignored_replicas,
-        skep_objects::sticky::dropped_label,
-        skep_objects::https_route::removed_protection,
+        skep_objects::volumes::sticky::dropped_label,
+        skep_objects::https::https_route::removed_protection,
     ] {
         if let Some(warning) = service.spec.as_ref().and_then(|stored| compare(stored, &spec)) {
             warnings.get_or_insert_default().push(warning);

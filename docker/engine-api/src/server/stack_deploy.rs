@@ -8,7 +8,11 @@ use std::{sync::Arc, time::Duration};
 use axum::extract::Request;
 use http::{StatusCode, header::USER_AGENT};
 use parking_lot::Mutex;
-use skep_objects::{host_paths::is_compose, labels, quote::bare, volumes::spec_name};
+use skep_objects::{
+    labels,
+    quote::bare,
+    volumes::{host_paths::is_compose, spec_name},
+};
 use skep_proto::{
     skep::{CancelDeploymentsRequest, WaitDeploymentRequest},
     swarmkit::{ListServicesRequest, ServiceSpec, list_services_request::Filters},

@@ -13,8 +13,8 @@ use axum::{
 use http::{StatusCode, request::Parts};
 use serde_json::{Value, json};
 use skep_objects::{
-    cluster_volumes::name,
-    plugins::{is_same, short, tagged},
+    node::plugins::{is_same, short, tagged},
+    volumes::cluster_volumes::name,
 };
 use skep_proto::swarmkit::{
     CreateVolumeRequest, ListVolumesRequest, RemoveVolumeRequest, UpdateVolumeRequest, Version,

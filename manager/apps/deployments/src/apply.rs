@@ -10,7 +10,7 @@ use skep_deployer::{
     Author, Write,
     payload::{Kind, Payload, StoredPayload},
 };
-use skep_objects::cron::is_scheduled;
+use skep_objects::service::cron::is_scheduled;
 use skep_orchestrator::revisions::{REVISION_BYTES_MAX, with_author};
 use skep_proto::{
     ids::Id,

@@ -36,7 +36,7 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
 use skep_control::control::service_status;
 use skep_deployer::Swarm;
-use skep_objects::local_ports;
+use skep_objects::network::local_ports;
 use skep_proto::{prost_types::Timestamp, swarmkit::Service};
 use skep_resource_usage::closed_ports;
 use skep_store::{Store, Tables};

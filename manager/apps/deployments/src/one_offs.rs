@@ -16,10 +16,9 @@ use skep_control::{
 };
 use skep_deployer::{Refused, Write, references::by_id};
 use skep_objects::{
-    containers::tasks_of,
     names,
-    one_off::{self, Purpose, purpose_of_service},
-    task::{created_at, id},
+    service::one_off::{self, Purpose, purpose_of_service},
+    task::{containers::tasks_of, created_at, id},
     volumes::spec_name,
 };
 use skep_orchestrator::revisions::with_author;

@@ -56,7 +56,7 @@ pub fn get(
         changes_files: files::all_managers_can(tables),
         has_holders: skep_objects::node::stock_manager(tables).is_none(),
         newest_engine: versions.max().unwrap_or(0),
-        ipvs: Some(skep_objects::ipvs::support(tables)),
+        ipvs: Some(skep_objects::node::ipvs::support(tables)),
         project_network: skep_records::proxy_networks::of_stack(tables, stack),
         has_plain_workers: workers().any(|node| pairing::label(node, DAEMON_LABEL).is_none()),
     })

@@ -6,7 +6,7 @@ use skep_control::{
     origin::Author,
 };
 use skep_deployer::{release::stop, stack_of};
-use skep_objects::autoscale::replicas;
+use skep_objects::service::autoscale::replicas;
 use skep_orchestrator::revisions::with_author;
 use skep_proto::{
     skep::{SpecChange, StopServiceRequest, StopServiceResponse},

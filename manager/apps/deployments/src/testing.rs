@@ -13,7 +13,10 @@ use skep_deployer::{
     history::{History, is_unfinished},
     references::{by_name, container},
 };
-use skep_objects::{containers::is_running, task_end::run_time, volumes::service_name};
+use skep_objects::{
+    task::{containers::is_running, task_end::run_time},
+    volumes::service_name,
+};
 use skep_proto::{
     skep::{
         DependencyCondition, Deployment, DeploymentPlan, DeploymentRequest, ServiceDependency,
@@ -22,11 +25,12 @@ use skep_proto::{
     swarmkit::{service_spec::Mode, task_spec::Runtime, *},
 };
 use skep_store::{By, Object, Store};
-pub use skep_test_swarm::{CRASHES, EXITS, MISSING, pass};
 use skep_test_swarm::{Leader, Workers, image, next_state};
 use tokio::time::sleep;
 
 use crate::Deployer;
+
+pub use skep_test_swarm::{CRASHES, EXITS, MISSING, pass};
 
 /// An image whose tasks crash shortly after the default monitor time.
 pub const CRASHES_LATER: &str = "crashes-later";

@@ -4,14 +4,15 @@
 use std::collections::{HashMap, HashSet};
 
 use skep_access::{name_conflicts, spec::Checker};
+use skep_control::control::{errors::ControlError, network, service, validate};
 use skep_deployer::{
     Plan, Refused, Write,
     payload::{Kind, Payload},
     references::{by_id, container, without_missing},
 };
 use skep_objects::{
-    https_route::password_secret, labels::HTTPS_PASSWORD, local_ports, node::is_engine,
-    volumes::spec_name,
+    https::https_route::password_secret, labels::HTTPS_PASSWORD, network::local_ports,
+    node::is_engine, volumes::spec_name,
 };
 use skep_proto::{
     prost_types::Timestamp,
@@ -19,8 +20,6 @@ use skep_proto::{
     swarmkit::{Node, Service, ServiceSpec, container_spec::PullOptions},
 };
 use skep_store::{By, Tables};
-
-use skep_control::control::{errors::ControlError, network, service, validate};
 
 /// Returns the first thing that the managers would refuse.
 pub(crate) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {

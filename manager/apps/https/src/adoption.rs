@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
-    https::PROXY_FOLDER, names, ports, traefik_options::TraefikOptions, traefik_tls,
+    https::{PROXY_FOLDER, traefik_options::TraefikOptions, traefik_tls},
+    names,
+    network::ports,
 };
 use skep_proto::{
     skep::{CertificateSource as Source, SiteCertificate},

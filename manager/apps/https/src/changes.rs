@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use skep_objects::{containers::reporter, node::is_lost, task::is_attachment};
+use skep_objects::{
+    node::is_lost,
+    task::{containers::reporter, is_attachment},
+};
 use skep_proto::skep::{AcmeAccount, DashboardRoute, DnsChallenge, SiteCertificate};
 use skep_records::Typed as _;
 use skep_store::{Event, Watcher};

@@ -7,8 +7,7 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use parking_lot::Mutex;
 use skep_objects::{
-    https::{host_name, router_names},
-    https_route::claims,
+    https::{host_name, https_route::claims, router_names},
     names,
 };
 use skep_proto::{

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use prost::Message as _;
 use skep_objects::{
-    containers::{container_id, is_running, reporter},
     names::hostname,
+    task::containers::{container_id, is_running, reporter},
 };
 use skep_proto::{
     skep::{LateNetwork, ProxyCommand, SiteChecks},

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use skep_objects::{
-    https::is_routed,
+    https::{
+        is_routed,
+        project_networks::{self, proxy_task_id},
+        proxy::STACK,
+    },
     names,
-    project_networks::{self, proxy_task_id},
-    proxy::STACK,
     task::state,
 };
 use skep_proto::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::OnceLock};
 
-use skep_objects::{containers::is_running, https, names, service::networks};
+use skep_objects::{https, names, service::networks, task::containers::is_running};
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket},
     swarmkit::{Network, Node, NodeRole, Service, ServiceSpec},

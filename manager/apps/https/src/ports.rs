@@ -5,8 +5,8 @@ use std::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use skep_objects::{
-    containers::{container_id, is_running, reporter},
     https, names,
+    task::containers::{container_id, is_running, reporter},
 };
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand, RouteWarning},

@@ -8,8 +8,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use skep_objects::{
-    containers::{is_running, reporter},
     names::hostname,
+    task::containers::{is_running, reporter},
 };
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, ProxyCommand},

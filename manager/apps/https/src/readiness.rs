@@ -1,16 +1,20 @@
 //! The leader's loop that lets the new task of a start-first update replace the old one.
-//! `skep_objects::readiness` lists the steps.
+//! `skep_objects::service::readiness` lists the steps.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use skep_objects::{
-    containers::{is_running, tasks_of},
+    https::project_networks::has_proxy_task,
     node::has_no_engine,
-    project_networks::has_proxy_task,
-    readiness::{self, AWAITS_PORT_LABEL, awaited_port, is_ready},
-    service::update_config,
-    task::{id, is_on_lost_node, is_wanted},
+    service::{
+        readiness::{self, AWAITS_PORT_LABEL, awaited_port, is_ready},
+        update_config,
+    },
+    task::{
+        containers::{is_running, tasks_of},
+        id, is_on_lost_node, is_wanted,
+    },
 };
 use skep_proto::{
     ids::TaskId,

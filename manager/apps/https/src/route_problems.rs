@@ -1,7 +1,11 @@
 //! Why a service does not get the requests for a name or a path, beyond what the list of
 //! certificates says about each name. Pure.
 
-use skep_objects::{https, https_route, labels, names, quote::bare};
+use skep_objects::{
+    https::{self, https_route},
+    labels, names,
+    quote::bare,
+};
 use skep_proto::{
     skep::{ListCertificatesRequest, RouteWarning},
     swarmkit::Service,

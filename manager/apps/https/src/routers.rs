@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_objects::{autoscale, https, labels, traefik_rule::alternatives};
+use skep_objects::{
+    https::{self, traefik_rule::alternatives},
+    labels,
+    service::autoscale,
+};
 use skep_proto::swarmkit::Service;
 
 use crate::{routes, sites::Sites};

@@ -6,16 +6,18 @@ use std::{
 };
 
 use skep_objects::{
-    containers::{is_running, tasks_of},
-    htpasswd,
-    https::{self, Site},
-    https_route::{self, Claim, Redirect, RouteOptions},
+    https::{
+        self, Site, htpasswd,
+        https_route::{self, Claim, Redirect, RouteOptions},
+        project_networks,
+    },
     labels::InvalidLabel,
-    project_networks,
-    readiness::is_ready,
-    service::networks,
+    service::{networks, readiness::is_ready},
     settings::ServiceSettings,
-    task::{is_on_lost_node, is_wanted},
+    task::{
+        containers::{is_running, tasks_of},
+        is_on_lost_node, is_wanted,
+    },
 };
 use skep_proto::{
     leaving::is_leaving,

@@ -6,10 +6,14 @@ use std::{
 };
 
 use skep_objects::{
-    containers::{is_running, tasks_of},
-    https,
-    https_route::{Claim, is_protected},
-    task::is_on_lost_node,
+    https::{
+        self,
+        https_route::{Claim, is_protected},
+    },
+    task::{
+        containers::{is_running, tasks_of},
+        is_on_lost_node,
+    },
 };
 use skep_proto::{
     skep::{SiteCheck, site_check::Certificate},

@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    containers::{is_running, reporter, tasks_of},
-    https::{self, is_proxy},
-    https_route::{self, Claim},
+    https::{
+        self,
+        https_route::{self, Claim},
+        is_proxy, traefik_tls,
+    },
     service::is_job,
-    task::{is_on_lost_node, is_on_worker, is_wanted},
-    traefik_tls,
+    task::{
+        containers::{is_running, reporter, tasks_of},
+        is_on_lost_node, is_on_worker, is_wanted,
+    },
 };
 use skep_proto::{
     skep::{CertificateSource as Source, DashboardRoute, SiteCertificate},

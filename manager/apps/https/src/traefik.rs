@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_objects::{
-    https::{CHALLENGE_ADDRESS, CHALLENGE_PATH, DASHBOARD_SERVER_NAME, Site},
+use skep_objects::https::{
+    CHALLENGE_ADDRESS, CHALLENGE_PATH, DASHBOARD_SERVER_NAME, Site,
     https_route::{Backend, Redirect},
     proxy::{RETRY_MIDDLEWARE, without_gateways},
 };

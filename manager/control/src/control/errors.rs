@@ -5,7 +5,7 @@
 //! InvalidArgument, what the cluster's state does not allow is FailedPrecondition, and a stale
 //! version is Unknown with the text "update out of sequence".
 
-use skep_objects::{cluster_volumes::EngineTooOld, quote::shown};
+use skep_objects::{quote::shown, volumes::cluster_volumes::EngineTooOld};
 use skep_proto::reason::{self, Reason};
 use skep_raft_group::RaftGroupError;
 use skep_records::{ReadError, RecordError};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use skep_docker_json::LOCAL_PLUGIN_LABEL;
 use skep_objects::{
-    encryption,
-    network::{PREDEFINED_LABEL, ingress, is_ingress},
-    project_networks, proxy,
+    https::{project_networks, proxy},
+    network::{PREDEFINED_LABEL, encryption, ingress, is_ingress},
     service::spec_needs_ingress,
     task::has_ended,
 };

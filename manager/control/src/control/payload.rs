@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    plugins::{PluginKind, secret_driver},
+    node::plugins::{PluginKind, secret_driver},
     quote::bare,
 };
 use skep_proto::swarmkit::{Annotations, Config, ConfigSpec, Secret, SecretSpec, Version};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::{htpasswd, task::is_alive};
+use skep_objects::{https::htpasswd, task::is_alive};
 use skep_proto::swarmkit::{Service, Task, Volume};
 use skep_store::{By, Object as _, Tables};
 

@@ -1,13 +1,14 @@
 //! Cluster volumes: what was asked for. Plugins make and publish them elsewhere.
 
 use skep_objects::{
-    cluster_volumes::{GROUP_PREFIX, check_manager, name, users},
     names,
-    node::desired_role,
-    plugins::secret_driver,
+    node::{desired_role, plugins::secret_driver},
     quote::shown,
     task::{id as task_id, is_on_worker},
-    volume_groups,
+    volumes::{
+        cluster_volumes::{GROUP_PREFIX, check_manager, name, users},
+        volume_groups,
+    },
 };
 use skep_proto::{
     ids::VolumeId,

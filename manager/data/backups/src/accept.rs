@@ -1,6 +1,6 @@
 //! Ends the problems of backups that only the operator can judge.
 
-use skep_objects::{backup_verdict::is_shrunk, quote::bare};
+use skep_objects::{backups::backup_verdict::is_shrunk, quote::bare};
 use skep_proto::skep::{AcceptBackupsRequest, BackupFailure};
 use skep_records::{backups::statuses, save};
 use skep_restic::catalog::Catalog;

@@ -1,6 +1,6 @@
 //! Volumes that bind a host path are saved as that path. Only the node knows whether they do.
 
-use skep_objects::{backups::all_data, data_names};
+use skep_objects::backups::{all_data, data_names};
 use skep_proto::skep::{VolumeCommand, volume_command::Action};
 use skep_volumes::{Result, users};
 

@@ -1,6 +1,6 @@
 //! Which backup a restore or a drill takes. Pure.
 
-use skep_objects::{containers::service, data_names};
+use skep_objects::{backups::data_names, task::containers::service};
 use skep_placement::pins;
 use skep_proto::skep::{Backup, RestoreBackupsRequest, RunVolume, backup::Kind, backup_run::Mode};
 use skep_records::backups::lineage;

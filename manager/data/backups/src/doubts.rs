@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{node::is_down_or_removed, update_phase::UpdatePhase};
+use skep_objects::{node::is_down_or_removed, service::update_phase::UpdatePhase};
 use skep_placement::{copies, pins};
 use skep_proto::{
     skep::{Backup, BackupRun, backup::Kind},
@@ -80,7 +80,7 @@ fn failed_drill(tables: &Tables, backup: &Backup) -> Option<String> {
     if backup.is_proven {
         return None;
     }
-    let failed = skep_objects::backup_verdict::failed_drills(&statuses);
+    let failed = skep_objects::backups::backup_verdict::failed_drills(&statuses);
     if !failed.contains(&(backup.volume.clone(), backup.slot)) {
         return None;
     }

@@ -2,9 +2,11 @@
 
 use skep_access::entry::{self, Entry};
 use skep_objects::{
-    containers::{is_running, service, tasks_of},
-    data_names,
-    task::is_wanted,
+    backups::data_names,
+    task::{
+        containers::{is_running, service, tasks_of},
+        is_wanted,
+    },
     volumes::{mounts_any, of_task},
 };
 use skep_proto::{

@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_objects::{backup_verdict::failed_drills, backups::Retention};
+use skep_objects::backups::{Retention, backup_verdict::failed_drills};
 use skep_proto::skep::{Backup, BackupStatus, backup_run::Kind};
 use skep_records::{backups::statuses, list};
 use skep_restic::catalog::{Catalog, Series, series};

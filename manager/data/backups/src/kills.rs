@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use skep_objects::containers::service;
+use skep_objects::task::containers::service;
 use skep_proto::skep::{BackupRun, BackupStatus, backup_run::Mode};
 use skep_records::get_readable;
 use skep_store::Tables;

@@ -5,8 +5,11 @@
 //! sees an empty or half-loaded database, and a load that fails changes nothing.
 
 use skep_objects::{
-    containers::tasks_of, data_names, settings::ServiceSettings, task::is_wanted,
-    update_phase::UpdatePhase, volumes,
+    backups::data_names,
+    service::update_phase::UpdatePhase,
+    settings::ServiceSettings,
+    task::{containers::tasks_of, is_wanted},
+    volumes,
 };
 use skep_proto::skep::{Backup, BackupRun, DrillCommand, ResticCommand, volume_command::Action};
 use skep_records::image_updates::{image_of, may_have_migrated};

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    backups::{BackupPolicy, Obstacle, Storage, all_data, is_declined},
-    containers::{service, tasks_of},
-    data_names, names,
+    backups::{BackupPolicy, Obstacle, Storage, all_data, data_names, is_declined},
+    names,
     node::machines,
     service::{is_global, is_job},
-    task::is_alive,
+    task::{
+        containers::{service, tasks_of},
+        is_alive,
+    },
     volumes::{Mounted, of_slot, slots},
 };
 use skep_placement::pinned_data;

@@ -10,7 +10,9 @@ use futures::{
 use prost::Message as _;
 use skep_cron::Schedule;
 use skep_objects::{
-    backup_verdict::judge, backups::Retention, node::is_down_or_removed, quote::bare,
+    backups::{Retention, backup_verdict::judge},
+    node::is_down_or_removed,
+    quote::bare,
 };
 use skep_proto::{
     backups::SHORT_ID_DIGITS,
@@ -175,7 +177,7 @@ impl Backups {
             backup.is_foreign || request.all_swarms && !swarms.contains(&backup.swarm)
         };
         let all = catalog.of_lineage(&swarms).chain(catalog.backups.iter().filter(is_other));
-        let name = skep_objects::data_names::normalized(&request.volume);
+        let name = skep_objects::backups::data_names::normalized(&request.volume);
         let listed = all.filter(|backup| name.is_empty() || backup.volume == name);
         let short = |backup: &Backup| Backup { history: Vec::new(), ..backup.clone() };
         Ok(listed.take(LISTED_MAX).map(short).collect())

@@ -10,7 +10,7 @@
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    data_names,
+    backups::data_names,
     node::is_down_or_removed,
     task::{id, is_alive, is_on_worker},
 };

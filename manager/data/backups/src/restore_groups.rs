@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use skep_objects::{data_names, node::is_down_or_removed, quote::bare, volumes::mounts_path};
+use skep_objects::{
+    backups::data_names, node::is_down_or_removed, quote::bare, volumes::mounts_path,
+};
 use skep_placement::{
     existing::{self, Host},
     paths::saved::is_bound_volume,
@@ -150,7 +152,9 @@ fn restored_name(saved: &str, new: &str) -> Result<String> {
         _ if new.is_empty() => Ok(saved.to_owned()),
         Some(service) => {
             let name = data_names::of_path(service, new);
-            match data_names::path(&name).filter(|_| !skep_objects::host_paths::is_of_system(new)) {
+            match data_names::path(&name)
+                .filter(|_| !skep_objects::volumes::host_paths::is_of_system(new))
+            {
                 Some(_) => Ok(name),
                 None => {
                     refuse("for a host path, --as needs the absolute path of a folder for data")

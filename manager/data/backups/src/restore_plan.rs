@@ -6,7 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{data_names, names, node::is_down_or_removed, quote::bare, volumes::binds};
+use skep_objects::{
+    backups::data_names, names, node::is_down_or_removed, quote::bare, volumes::binds,
+};
 use skep_placement::{paths::saved::is_bound_volume, pins};
 use skep_proto::{
     skep::{

@@ -63,7 +63,7 @@ fn retain_usable(tables: &Tables, rights: &dyn Rights, catalog: &mut Catalog) ->
 pub fn check_run(tables: &Tables, rights: Option<&dyn Rights>, run: &BackupRun) -> Result<()> {
     let Some(rights) = rights else { return Ok(()) };
     let names = run.names();
-    let has_path = !names.iter().all(|name| skep_objects::data_names::is_volume(name));
+    let has_path = !names.iter().all(|name| skep_objects::backups::data_names::is_volume(name));
     // Like a drill, the restore of a dump runs a command in a container.
     let mut backups = run.volumes.iter().flat_map(|volume| &volume.backup);
     let has_dump = backups.any(|backup| backup.kind() == backup::Kind::Dump);

@@ -11,7 +11,7 @@
 //! cleanup deletes it. Tasks are stopped only in step 2.
 
 use skep_access::entry;
-use skep_objects::{data_names::is_volume, labels, volumes::mounts_path};
+use skep_objects::{backups::data_names::is_volume, labels, volumes::mounts_path};
 use skep_placement::{
     pinned_data::{is_unconfirmed, mark},
     pins,

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use prost::Message as _;
 use skep_ca::{DateWatch, date_watch::is_from_future};
 use skep_cron::Schedule;
-use skep_objects::{containers::service, data_names, quote::bare, volumes};
+use skep_objects::{backups::data_names, quote::bare, task::containers::service, volumes};
 use skep_placement::pins;
 use skep_proto::{
     skep::{

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    autoscale::replicas,
-    backups::{BackupPolicy, PAUSE_LIMIT, PAUSE_SCHEDULE, Retention, Selection},
-    containers,
-    data_group::DataGroup,
-    data_names, labels,
+    backups::{BackupPolicy, PAUSE_LIMIT, PAUSE_SCHEDULE, Retention, Selection, data_names},
+    labels,
+    service::autoscale::replicas,
+    task::containers,
+    volumes::data_group::DataGroup,
 };
 use skep_placement::pins;
 use skep_proto::{

@@ -2,7 +2,7 @@
 //! know their data. Pure.
 
 use skep_diagnosis::finding::command;
-use skep_objects::{containers::service, data_names};
+use skep_objects::{backups::data_names, task::containers::service};
 use skep_placement::pins;
 use skep_proto::skep::{
     Backup, BackupRuns, BackupStatus, backup,

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use skep_objects::swarm_images::namespace;
+use skep_objects::images::swarm_images::namespace;
 use skep_oci::{
     digest::{self, Hasher},
     piece::PIECE_BYTES,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use skep_deployer::{Refused, history::History};
-use skep_objects::{labels, names, swarm_images::Name, task::has_ended};
+use skep_objects::{images::swarm_images::Name, labels, names, task::has_ended};
 use skep_proto::{
     skep::{Blob, Deployment, ServiceRevision, SwarmImage},
     swarmkit::{Service, ServiceSpec, Task, TaskSpec},

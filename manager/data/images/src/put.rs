@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream, stream::FuturesUnordered};
-use skep_objects::swarm_images::{is_component, repository};
+use skep_objects::images::swarm_images::{is_component, repository};
 use skep_oci::{Config, DOCUMENT_BYTES_MAX, PLATFORMS_MAX, digest, manifest, piece};
 use skep_proto::skep::{Blob, CheckBlobsRequest, PutSwarmImageRequest, SwarmImage};
 use skep_records::{list, save, volumes::hostname};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_objects::swarm_images::shown;
+use skep_objects::images::swarm_images::shown;
 use skep_proto::skep::{SwarmImage, SwarmImageRequest};
 use skep_records::{Typed as _, delete, get, swarm_images};
 use skep_store::Tx;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use skep_input::quantities::memory_text;
-use skep_objects::swarm_images::{shown, size_bytes};
+use skep_objects::images::swarm_images::{shown, size_bytes};
 use skep_proto::skep::SwarmImage;
 use skep_store::Tables;
 

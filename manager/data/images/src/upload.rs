@@ -3,7 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
-use skep_objects::swarm_images::quota_bytes;
+use skep_objects::images::swarm_images::quota_bytes;
 use skep_oci::piece;
 use skep_proto::skep::{
     Blob, BlobPiece, CheckBlobsRequest, ListMissingBlobsRequest, UploadBlobRequest,

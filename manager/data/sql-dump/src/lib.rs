@@ -16,7 +16,7 @@ use std::{
     path::Path,
 };
 
-use skep_objects::databases::Database;
+use skep_objects::backups::databases::Database;
 
 use self::lines::{read_line_start, skip_rest};
 pub use self::prepared::Dump;

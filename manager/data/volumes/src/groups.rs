@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::data_group::{DataGroup, is_of_member};
+use skep_objects::volumes::data_group::{DataGroup, is_of_member};
 use skep_placement::{follow_group, must_follow_group};
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Store, Tables};

@@ -4,12 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    backups::all_data,
-    containers::tasks_of,
-    data_names, host_paths, names,
+    backups::{all_data, data_names},
+    names,
     node::{machines, runs_tasks},
-    task::state,
-    volumes::spec_name,
+    task::{containers::tasks_of, state},
+    volumes::{host_paths, spec_name},
 };
 use skep_placement::{Members, Subject, copies, existing, locate, pinned_data::supersedes, pins};
 use skep_proto::{

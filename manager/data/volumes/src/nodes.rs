@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use prost::Message as _;
-use skep_objects::{containers::reporter, names::hostname};
+use skep_objects::{names::hostname, task::containers::reporter};
 use skep_proto::{
     pairing::partner_id,
     skep::{BackupFailure, ContainerAccess, VolumeCommand, VolumeFacts, volume_command::Action},
@@ -102,7 +102,7 @@ impl Volumes {
 
     async fn call_node(&self, node: &Node, command: VolumeCommand, input: Data) -> Result<Answer> {
         let name = hostname(node).to_owned();
-        let is_volume = skep_objects::data_names::is_volume(&command.name);
+        let is_volume = skep_objects::backups::data_names::is_volume(&command.name);
         let named = move |status: Status| {
             let text = format!("node {name}: {:.1000}", status.message());
             match status.code() {

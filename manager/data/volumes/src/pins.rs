@@ -1,7 +1,7 @@
 //! `skep volume pin` and `unpin`. Neither stops a task.
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{service::is_global, sticky::is_sticky};
+use skep_objects::{service::is_global, volumes::sticky::is_sticky};
 use skep_placement::{
     copies,
     pinned_data::{self, in_state, is_wrong},

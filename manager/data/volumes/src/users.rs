@@ -6,16 +6,14 @@ use rand::{SeedableRng as _, rngs::StdRng};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     backups::{BackupPolicy, Selection},
-    containers::tasks_of,
-    cron::as_job,
-    data_group::DataGroup,
     names,
     quote::bare,
-    service::is_global,
+    service::{cron::as_job, is_global},
     settings::ServiceSettings,
-    task::{is_alive, is_on_worker},
-    task_source::TaskSource,
-    volumes::{Mounted, is_valid_name, mounts_path, of_slot, of_task, slots},
+    task::{containers::tasks_of, is_alive, is_on_worker, task_source::TaskSource},
+    volumes::{
+        Mounted, data_group::DataGroup, is_valid_name, mounts_path, of_slot, of_task, slots,
+    },
 };
 use skep_orchestrator::task::{Slot, new_task};
 use skep_placement::{
@@ -149,7 +147,7 @@ fn in_service(tables: &Tables, service: &Arc<Service>, paths: &[String]) -> Vec<
     if let Some(spec) = &service.spec
         && users.is_empty()
         && !is_global(&service)
-        && skep_objects::one_off::purpose(spec).is_none()
+        && skep_objects::service::one_off::purpose(spec).is_none()
         && (!of_slot(spec, 1).is_empty() || has_data)
     {
         // The IDs of these tasks are not used.

@@ -18,7 +18,7 @@ use skep_engine_api::server::{
     engine::{self, CONTAINER_HEADERS, Engine},
     error::ApiError,
 };
-use skep_objects::holder::is_holder;
+use skep_objects::task::holder::is_holder;
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
     ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,

@@ -10,7 +10,7 @@ use skep_engine_api::server::{
     engine::{Engine, get},
     error::ApiError,
 };
-use skep_objects::holder::is_holder;
+use skep_objects::task::holder::is_holder;
 use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
 use tokio::{
     net::UnixStream,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use skep_engine_api::server::engine::{Engine, get};
-use skep_objects::{network::VXLAN_IDS_OPTION, overlay::ENCRYPTED_OPTION};
+use skep_objects::network::{VXLAN_IDS_OPTION, overlay::ENCRYPTED_OPTION};
 use tokio::{sync::Notify, time::sleep};
 
 use crate::{local_engine::unit, pace::filtered_events};

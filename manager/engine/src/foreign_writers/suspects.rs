@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use skep_docker_json::image::ImageReference;
-use skep_objects::host_paths::is_of_system;
+use skep_objects::volumes::host_paths::is_of_system;
 use skep_proto::skep::{ForeignWriter, foreign_writer::Kind};
 
 use crate::volumes::{anonymous::Mount, docker::Container};

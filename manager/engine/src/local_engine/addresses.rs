@@ -11,7 +11,7 @@ use serde::Deserialize;
 use skep_firewall::changes::Changes;
 use skep_host::spawn_blocking;
 use skep_node::engine::EngineAddresses;
-use skep_objects::encryption::is_public;
+use skep_objects::network::encryption::is_public;
 use skep_proto::skep::MachineRoutes;
 use tokio::time::sleep;
 use tracing::debug;

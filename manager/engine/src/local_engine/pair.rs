@@ -73,7 +73,7 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
             && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
             && label(engine, HOLDER_LABEL).unwrap_or("") == request.holder_folder
             && label(engine, UNLIMITED_LOGS_LABEL).is_some() == request.has_unlimited_logs
-            && skep_objects::ipvs::is_missing_on(engine) == request.lacks_ipvs
+            && skep_objects::node::ipvs::is_missing_on(engine) == request.lacks_ipvs
             && label(engine, skep_proto::pairing::DATA_PATH_LABEL).unwrap_or("")
                 == request.data_path_ip
             && (request.routes.is_none()

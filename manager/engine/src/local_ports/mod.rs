@@ -20,7 +20,7 @@ use std::{
 
 use skep_engine_api::server::engine::Engine;
 use skep_firewall::local_ports::{Forward, Forwarding, has_table};
-use skep_objects::local_ports::LocalPort;
+use skep_objects::network::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts, NodeReport};
 use tokio::{sync::watch, time::sleep};
 

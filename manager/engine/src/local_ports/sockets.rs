@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, future::pending, io};
 
-use skep_objects::local_ports::LocalPort;
+use skep_objects::network::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts};
 use tokio::{
     net::{TcpListener, TcpSocket, UdpSocket},

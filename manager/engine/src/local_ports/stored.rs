@@ -4,7 +4,7 @@ use std::{collections::HashMap, path::Path};
 
 use prost::Message as _;
 use skep_host::{replace_file, spawn_blocking};
-use skep_objects::local_ports::LocalPort;
+use skep_objects::network::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts};
 use tracing::warn;
 

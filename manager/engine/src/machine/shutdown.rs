@@ -12,7 +12,7 @@ use futures::future::join_all;
 use serde_json::Value;
 use skep_engine_api::server::engine::{self, Engine};
 use skep_host::errln;
-use skep_objects::{
+use skep_objects::task::{
     holder::HELD_BY_LABEL,
     stop_time::{self, ENGINE_DEFAULT, StopTime},
 };

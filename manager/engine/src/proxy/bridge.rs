@@ -12,7 +12,7 @@ use skep_engine_api::server::{
     engine::{Engine, get, post},
     error::ApiError,
 };
-use skep_objects::proxy::BRIDGE_LABEL;
+use skep_objects::https::proxy::BRIDGE_LABEL;
 use skep_proto::skep::{SharedAddress, shared_address::Cause};
 
 use super::host_ipv6::{self, HostIpv6};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use skep_objects::subnets::is_bridge_of_engine;
+use skep_objects::network::subnets::is_bridge_of_engine;
 
 /// `IFA_F_PERMANENT`: an address without it has a lifetime, as those from a router have.
 const PERMANENT: u32 = 0x80;

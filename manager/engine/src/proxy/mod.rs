@@ -21,10 +21,7 @@ use serde_json::Value;
 use skep_client::containers::FrameReceiver;
 use skep_engine_api::server::engine::{Engine, get};
 use skep_host::spawn_blocking;
-use skep_objects::{
-    https::{CHALLENGE_ADDRESS, PROXY_FOLDER},
-    proxy::SERVICE,
-};
+use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER, proxy::SERVICE};
 use skep_proto::{
     ids::NetworkId,
     skep::{LateNetwork, NodeReport, ProxyCommand, SharedAddress},

@@ -9,7 +9,7 @@ mod tests;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use skep_objects::swarm_images::ADDRESS;
+use skep_objects::images::swarm_images::ADDRESS;
 use skep_proto::skep::NodeReport;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;

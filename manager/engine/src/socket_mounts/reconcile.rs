@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
-use skep_objects::holder::is_mount_of_holder;
+use skep_objects::task::holder::is_mount_of_holder;
 use skep_proto::skep::SocketMount;
 use tracing::info;
 
@@ -139,7 +139,7 @@ mod tests {
     use std::{fs, path::Path};
 
     use serde_json::json;
-    use skep_objects::holder::RUN_MOUNT;
+    use skep_objects::task::holder::RUN_MOUNT;
 
     use super::*;
 

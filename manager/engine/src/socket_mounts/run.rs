@@ -211,7 +211,9 @@ impl Passes {
 fn is_limited(daemon: &State, task_id: &str) -> bool {
     let State::Active(node) = daemon else { return false };
     let task = node.manager().and_then(|manager| manager.view().get_text::<Task>(task_id).cloned());
-    task.is_some_and(|task| skep_objects::api_role::is_limited(task.service_annotations.as_ref()))
+    task.is_some_and(|task| {
+        skep_objects::service::api_role::is_limited(task.service_annotations.as_ref())
+    })
 }
 
 fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {

@@ -15,7 +15,7 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skep_engine_api::server::engine::{Engine, get, post};
-use skep_objects::stop_time::KILL_TIMEOUT;
+use skep_objects::task::stop_time::KILL_TIMEOUT;
 use skep_proto::skep::StoppedStray;
 use tokio::time::timeout;
 use tonic::Status;

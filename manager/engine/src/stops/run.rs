@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde::Deserialize;
 use serde_json::Value;
-use skep_objects::holder;
+use skep_objects::task::holder;
 
 use crate::volumes::docker::Event;
 

@@ -20,7 +20,7 @@ use std::{
 use futures::StreamExt as _;
 use serde_json::json;
 use skep_engine_api::server::engine::Engine;
-use skep_objects::stop_time::ENGINE_DEFAULT;
+use skep_objects::task::stop_time::ENGINE_DEFAULT;
 use skep_proto::skep::{ContainerAccess, NodeReport, RunningTasks};
 use tokio::{
     sync::watch,

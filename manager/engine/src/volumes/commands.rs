@@ -13,7 +13,7 @@ use skep_folder_copy::{
     archive::{self, Layout},
     measure, receive, room,
 };
-use skep_objects::{data_names, volumes::is_valid_name};
+use skep_objects::{backups::data_names, volumes::is_valid_name};
 use skep_proto::skep::{KeptData, VolumeCommand, VolumeFacts, volume_command::Action};
 use skep_restic::Progress;
 use tokio::runtime::Handle;

@@ -33,7 +33,7 @@ impl Volumes {
             transfer => transfer?,
         };
         self.check_stopped(&name).await?;
-        if let Some(path) = skep_objects::data_names::path(&name) {
+        if let Some(path) = skep_objects::backups::data_names::path(&name) {
             // While any container runs on such a volume, even to read, the engine keeps the old
             // folder mounted and gives it to the new tasks.
             for volume in self.docker.bound_volumes(path).await? {

@@ -21,9 +21,9 @@ use skep_engine_api::server::{
     error::ApiError,
 };
 use skep_objects::{
-    data_names,
-    holder::{HELD_BY_LABEL, is_mount_of_holder},
-    host_paths::binds_device,
+    backups::data_names,
+    task::holder::{HELD_BY_LABEL, is_mount_of_holder},
+    volumes::host_paths::binds_device,
 };
 use skep_proto::skep::ImageVolumes;
 use tonic::Status;

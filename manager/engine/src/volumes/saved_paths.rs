@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::data_names;
+use skep_objects::backups::data_names;
 use tonic::Status;
 
 pub use self::incomplete::IncompletePaths;

@@ -7,7 +7,7 @@ use skep_netlink::{
     links,
     routes::{self, Kind, MAIN_TABLE},
 };
-use skep_objects::subnets::is_bridge_of_engine;
+use skep_objects::network::subnets::is_bridge_of_engine;
 
 /// The interface of the default route, or else the first one that is not the engine's.
 pub struct Uplink {

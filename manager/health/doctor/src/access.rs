@@ -7,7 +7,7 @@ use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, finding::shortened, title,
 };
 use skep_docker_json::time::timestamp;
-use skep_objects::{api_role::is_limited, labels, names, task::state};
+use skep_objects::{labels, names, service::api_role::is_limited, task::state};
 use skep_proto::{
     pairing::{is_docker_socket_mount, is_managers_engine},
     prost_types::Timestamp,

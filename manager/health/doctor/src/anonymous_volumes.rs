@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_diagnosis::{Finding, Id, Risk, title};
-use skep_objects::{names, node::machines, quote::bare, sticky::is_sticky};
+use skep_objects::{names, node::machines, quote::bare, volumes::sticky::is_sticky};
 use skep_volumes::anonymous::{self, AnonymousData};
 
 use super::{Facts, LISTED_MAX, objects};

@@ -3,9 +3,9 @@
 use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Risk, clones as advice, finding::shortened, title,
 };
-use skep_objects::{
+use skep_objects::node::{
     clones::{self, Machine},
-    node::{has_no_engine, is_down, machines},
+    has_no_engine, is_down, machines,
 };
 use skep_proto::{pairing::partner_id, swarmkit::Node};
 

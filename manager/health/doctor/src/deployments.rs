@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Title, title};
-use skep_objects::{containers::service, update_phase::UpdatePhase};
+use skep_objects::{service::update_phase::UpdatePhase, task::containers::service};
 use skep_proto::skep::{Deployment, DeploymentState};
 use skep_records::{deployment::key, get_readable, keys, numbers};
 use skep_store::Tables;

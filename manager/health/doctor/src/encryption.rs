@@ -1,7 +1,7 @@
 //! Overlay traffic that crosses the Internet without encryption.
 
 use skep_diagnosis::{Finding, Id, Risk, finding::shortened, title};
-use skep_objects::{encryption, names};
+use skep_objects::{names, network::encryption};
 
 use super::Facts;
 

@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, path::Path};
 
 use skep_diagnosis::{Action, Finding, Id, Risk, Severity, finding::command, title};
 use skep_objects::{
-    containers::tasks_of, names, node::machines, quote::bare, task::is_alive, volumes::mounts,
+    names,
+    node::machines,
+    quote::bare,
+    task::{containers::tasks_of, is_alive},
+    volumes::mounts,
 };
 use skep_placement::{pins, sticky_slots};
 use skep_proto::{

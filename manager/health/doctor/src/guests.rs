@@ -1,7 +1,7 @@
 //! Services that cannot run, because the service whose network they use does not.
 
 use skep_diagnosis::{Finding, Id, Risk, title};
-use skep_objects::{autoscale::replicas, holder::missing_owner, names};
+use skep_objects::{names, service::autoscale::replicas, task::holder::missing_owner};
 use skep_proto::{
     skep::{ServiceHealth, service_health::Level},
     swarmkit::Service,

@@ -4,14 +4,15 @@ use std::time::{Duration, SystemTime};
 
 use skep_control::control::service_status;
 use skep_objects::{
-    containers::tasks_of,
-    cron::is_scheduled,
     labels,
-    service::is_job,
-    slot_failures::{failure_times, starting_since},
-    task::{has_ended, is_alive, is_on_lost_node, restart_delay, state},
-    task_end::{creation_time, elapsed, run_time, status_time},
-    update_phase::UpdatePhase,
+    service::{cron::is_scheduled, is_job, update_phase::UpdatePhase},
+    task::{
+        containers::tasks_of,
+        has_ended, is_alive, is_on_lost_node, restart_delay,
+        slot_failures::{failure_times, starting_since},
+        state,
+        task_end::{creation_time, elapsed, run_time, status_time},
+    },
 };
 use skep_placement::{DataWait, check_locks, waits_for_data};
 use skep_proto::{
@@ -259,7 +260,7 @@ mod tests {
                     ..Default::default()
                 };
                 if let Some(earlier) = earlier.as_deref() {
-                    skep_objects::slot_failures::inherit(&mut task, earlier, created);
+                    skep_objects::task::slot_failures::inherit(&mut task, earlier, created);
                 }
                 earlier = Some(store.update(|tx| tx.create(task)).await.unwrap());
             }

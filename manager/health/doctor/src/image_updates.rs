@@ -1,7 +1,7 @@
 //! New images of the tags that run, and updates that have stopped.
 
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, Severity, finding::shortened, title};
-use skep_objects::{auto_update, names};
+use skep_objects::{images::auto_update, names};
 use skep_proto::{
     skep::{ImageUpdate, image_update::Phase, service_health::Level},
     swarmkit::Service,

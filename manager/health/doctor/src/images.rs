@@ -1,7 +1,7 @@
 //! The images that the managers keep.
 
 use skep_diagnosis::{Finding, Id, Risk, title};
-use skep_objects::{names, swarm_images::Name};
+use skep_objects::{images::swarm_images::Name, names};
 use skep_proto::swarmkit::Service;
 use skep_records::swarm_images::{Unavailable, check};
 

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
-    containers::{is_running, tasks_of},
-    ipvs, names, proxy,
+    https::proxy,
+    names,
+    node::ipvs,
     service::needs_ingress,
+    task::containers::{is_running, tasks_of},
 };
 use skep_proto::{
     skep::{IpvsSupport, ServiceHealth, service_health::Level},

@@ -3,9 +3,9 @@
 use skep_access::name_conflicts::are_allowed;
 use skep_diagnosis::{Finding, Id, Risk, title};
 use skep_objects::{
-    containers::service,
-    dns_names::{Conflict, conflicts},
+    network::dns_names::{Conflict, conflicts},
     quote::bare,
+    task::containers::service,
     volumes::spec_name,
 };
 use skep_proto::swarmkit::Network;

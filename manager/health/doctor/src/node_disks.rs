@@ -5,7 +5,7 @@ use skep_diagnosis::{
 };
 use skep_objects::{
     cluster,
-    image_cleanup::{self, ImageCleanup},
+    images::image_cleanup::{self, ImageCleanup},
     names,
     node::machines,
 };

@@ -3,10 +3,12 @@
 
 use skep_diagnosis::{Action, Finding, Id, Risk, title};
 use skep_objects::{
-    containers::{container_id, is_running},
-    holder::{self, HELD_BY_LABEL},
     names,
     node::machines,
+    task::{
+        containers::{container_id, is_running},
+        holder::{self, HELD_BY_LABEL},
+    },
 };
 use skep_proto::swarmkit::{Node, Service, Task};
 

@@ -2,7 +2,10 @@
 
 use std::time::SystemTime;
 
-use skep_objects::{containers::tasks_of, task::is_alive, volumes::mounts_any};
+use skep_objects::{
+    task::{containers::tasks_of, is_alive},
+    volumes::mounts_any,
+};
 use skep_proto::{
     skep::{
         VolumeOperation,

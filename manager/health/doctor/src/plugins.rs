@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use skep_diagnosis::{Action, Finding, Id, Object, ObjectKind, Risk, title};
 use skep_objects::{
-    cluster_volumes::name,
-    plugins::{in_use, managers_without},
+    node::plugins::{in_use, managers_without},
+    volumes::cluster_volumes::name,
 };
 use skep_proto::swarmkit::Volume;
 

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use skep_diagnosis::{Action, Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_https::names_without_certificate;
 use skep_objects::{
-    https::is_proxy,
+    https::{
+        is_proxy, project_networks,
+        proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, without_gateways},
+        traefik_options::TraefikOptions,
+    },
     names,
     node::machines,
-    project_networks,
-    proxy::{self, BRIDGE_LABEL, ProxySettings, SERVICE, without_gateways},
     settings::ServiceSettings,
-    traefik_options::TraefikOptions,
 };
 use skep_proto::{
     skep::{SharedAddress, shared_address::Cause},

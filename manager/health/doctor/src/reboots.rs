@@ -4,7 +4,7 @@ use skep_diagnosis::{
     Action, ActionKind, Finding, Id, Object, ObjectKind, Risk, Severity, Title, title,
 };
 use skep_objects::{
-    auto_update::{REBOOT_WINDOW_LABEL, schedule_in},
+    images::auto_update::{REBOOT_WINDOW_LABEL, schedule_in},
     node::machines,
 };
 use skep_proto::{

@@ -8,10 +8,13 @@ use std::{
 use skep_diagnosis::{Finding, Id, Risk, finding::counted, title};
 use skep_objects::{
     names,
-    one_off::purpose_of_service,
-    slot_failures::{FAILURES_MAX, failure_times, keeps_failing},
-    task::{created_at, is_alive, state},
-    task_end::{elapsed, has_crashed, status_time},
+    service::one_off::purpose_of_service,
+    task::{
+        created_at, is_alive,
+        slot_failures::{FAILURES_MAX, failure_times, keeps_failing},
+        state,
+        task_end::{elapsed, has_crashed, status_time},
+    },
 };
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};

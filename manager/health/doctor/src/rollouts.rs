@@ -4,11 +4,9 @@ use std::sync::Arc;
 
 use skep_diagnosis::{ActionKind, Finding, Id, Risk, title};
 use skep_objects::{
-    containers::tasks_of,
     labels, names,
-    successor::REPLACES_LABEL,
-    task::is_alive,
-    update_phase::{UpdatePhase, last_error},
+    service::update_phase::{UpdatePhase, last_error},
+    task::{containers::tasks_of, is_alive, successor::REPLACES_LABEL},
 };
 use skep_proto::swarmkit::{Service, Task};
 use skep_records::image_updates::update_may_have_migrated;

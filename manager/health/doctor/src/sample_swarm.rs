@@ -9,7 +9,7 @@ use std::{
 };
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::{labels::STACK, task_end};
+use skep_objects::{labels::STACK, task::task_end};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Deployment, DeploymentState, DiagnosisManager, ServiceProgress},

@@ -9,11 +9,12 @@ use skep_control::control::service_status;
 use skep_diagnosis::{Action, ActionKind, Extent, Finding, Id, Risk, Severity, title};
 use skep_docker_json::words::capitalized;
 use skep_objects::{
-    cron::is_scheduled,
     labels, names,
-    service::{is_global, is_job},
-    task::{created_at, has_ended, is_alive, state},
-    task_end::{has_crashed, has_exited, has_finished, run_time},
+    service::{cron::is_scheduled, is_global, is_job},
+    task::{
+        created_at, has_ended, is_alive, state,
+        task_end::{has_crashed, has_exited, has_finished, run_time},
+    },
 };
 use skep_proto::{
     ids::ServiceId,

@@ -7,11 +7,12 @@ use std::{
 
 use skep_https::{listing, site_checks::planned};
 use skep_objects::{
-    containers::is_running,
-    https,
-    https_route::Claim,
+    https::{self, https_route::Claim},
     labels,
-    task_end::{elapsed, status_time},
+    task::{
+        containers::is_running,
+        task_end::{elapsed, status_time},
+    },
 };
 use skep_proto::{
     skep::{
@@ -61,7 +62,7 @@ pub(crate) fn health_in(facts: &Facts<'_>, stack: Option<&str>) -> Option<Vec<Se
     let paused = BTreeSet::from_iter(paused.map(|(task, _)| &task.service_id));
     let foreign_writers = crate::foreign_writers::by_service(facts);
     let applications = skep_records::image_updates::Applications::new(tables);
-    let ipvs = skep_objects::ipvs::support(tables);
+    let ipvs = skep_objects::node::ipvs::support(tables);
     let chosen = tables.all::<Service>().filter(|it| stack.is_none() || labels::stack(it) == stack);
     let all = chosen.map(|service| {
         let updates = crate::image_updates::summary(&applications, service, now);

@@ -8,7 +8,7 @@ use skep_https::{
     ports,
     site_checks::{Planned, planned},
 };
-use skep_objects::{containers::is_running, names};
+use skep_objects::{names, task::containers::is_running};
 use skep_proto::{
     skep::{SiteFailure, site_failure::Fault},
     swarmkit::{Node, Service, Task},

@@ -8,16 +8,16 @@ use skep_diagnosis::{
     title,
 };
 use skep_objects::{
-    containers,
-    dns_names::attachments,
-    host_paths::is_compose,
+    https::{
+        project_networks::{self, stacks_on},
+        proxy,
+    },
     labels::STACK,
     names,
-    network::is_ingress,
-    project_networks::{self, stacks_on},
-    proxy,
+    network::{dns_names::attachments, is_ingress, subnets},
     service::needs_ingress,
-    subnets,
+    task::containers,
+    volumes::host_paths::is_compose,
 };
 use skep_proto::swarmkit::{Network, Node, Service};
 use skep_records::machine_routes::{self, Overlap};

@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
-    containers::tasks_of, cron::is_scheduled, labels, names, one_off::purpose_of_service,
-    service::is_job, task::is_alive,
+    labels, names,
+    service::{cron::is_scheduled, is_job, one_off::purpose_of_service},
+    task::{containers::tasks_of, is_alive},
 };
 use skep_proto::{
     skep::{

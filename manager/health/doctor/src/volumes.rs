@@ -6,11 +6,12 @@ use skep_diagnosis::{
 };
 use skep_docker_json::words::capitalized;
 use skep_objects::{
-    autoscale::replicas,
-    containers::{is_running, service},
     names,
-    service::{is_global, is_job},
-    task::is_of_job,
+    service::{autoscale::replicas, is_global, is_job},
+    task::{
+        containers::{is_running, service},
+        is_of_job,
+    },
     time::unix_seconds,
     volumes::mounts_any,
 };

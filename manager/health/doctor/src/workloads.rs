@@ -9,12 +9,14 @@ use skep_docker_json::words::capitalized;
 use skep_objects::{
     backups::CANNOT_SAVE,
     cluster::{SWARM_CRONJOB_LABEL, is_on},
-    cron::{has_cronjob_labels, is_scheduled},
     labels, names,
-    one_off::{Purpose, purpose_of_task},
-    service::is_job,
+    service::{
+        cron::{has_cronjob_labels, is_scheduled},
+        is_job,
+        one_off::{Purpose, purpose_of_task},
+        warnings::MAY_LOSE_DATA,
+    },
     task::{created_at, has_failed, is_alive},
-    warnings::MAY_LOSE_DATA,
 };
 use skep_placement::data_warnings::{DataWarnings, NO_REPOSITORY};
 use skep_proto::{

@@ -64,7 +64,7 @@ impl NodeCa for NodeCaService {
             let asked = certificate_request(&caller, &request, cluster)
                 .map_err(|refused| self.refusal(&caller, refused))?;
             if let (CertificateRequest::First { .. }, Some(ip)) = (asked, caller.remote_ip()) {
-                skep_objects::encryption::check_joiner(&store.view(), ip)
+                skep_objects::network::encryption::check_joiner(&store.view(), ip)
                     .map_err(|why| Status::permission_denied(why.to_string()))?;
             }
         }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_objects::{stop_time::StopTime, task::is_on_worker};
+use skep_objects::task::{is_on_worker, stop_time::StopTime};
 use skep_proto::{
     skep::{
         EmptyMachineRequest, PrepareShutdownRequest, PrepareShutdownResponse,

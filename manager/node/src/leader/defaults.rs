@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rand::Rng;
 use skep_allocator::ipam::{DefaultPools, Routes};
+use skep_control::raft_timing::{TIMING_FAST, TIMING_LABEL};
 use skep_objects::{
     cluster,
-    image_cleanup::{self, ImageCleanup},
-    network::PREDEFINED_LABEL,
-    overlay::MTU_OPTION,
+    images::image_cleanup::{self, ImageCleanup},
+    network::{PREDEFINED_LABEL, encryption, overlay::MTU_OPTION},
 };
 use skep_proto::{
     ids::{ClusterId, NetworkId, NodeId},
@@ -21,9 +21,6 @@ use skep_proto::{
         TaskDefaults, ipam_config::AddressFamily, issuance_status, node_spec,
     },
 };
-
-use skep_control::raft_timing::{TIMING_FAST, TIMING_LABEL};
-use skep_objects::encryption;
 use skep_records::machine_routes;
 
 /// How long a node's certificate lives (SwarmKit's default, 90 days).

@@ -5,7 +5,7 @@ use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 use ipnet::IpNet;
 use skep_allocator::ipam::{DefaultPools, Routes};
 use skep_input::InvalidValue;
-use skep_objects::subnets::automatic_pools;
+use skep_objects::network::subnets::automatic_pools;
 use skep_proto::skep::MachineRoutes;
 use skep_records::machine_routes;
 

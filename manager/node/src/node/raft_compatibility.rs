@@ -16,7 +16,8 @@ use futures::{
     future::{BoxFuture, join_all},
 };
 use skep_api::{ChannelPool, ManagerKind, RaftPort, knows_learners, manager_kind};
-use skep_objects::{cluster, cluster_volumes::check_manager};
+use skep_control::raft_timing::{is_fast, slow_down};
+use skep_objects::{cluster, volumes::cluster_volumes::check_manager};
 use skep_proto::{
     raftpb,
     swarmkit::{Node, Volume},
@@ -25,8 +26,6 @@ use skep_raft::{Joined, Member, Membership, MembershipError, NodeHandle, RaftId,
 use skep_store::{Kind, Selector, Store, UpdateError};
 use tonic::Status;
 use tracing::info;
-
-use skep_control::raft_timing::{is_fast, slow_down};
 
 /// How long the join of a manager without support for learners waits for the existing ones to
 /// become voters. Short enough for a stock manager, which gives up after 25 s.

@@ -12,7 +12,6 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-pub use skep_objects::plugins::PluginKind;
 use skep_objects::task::is_wanted;
 use skep_proto::{
     ids::TaskId,
@@ -21,6 +20,8 @@ use skep_proto::{
 use skep_store::{StoreError, Tx};
 use skep_work::Policy;
 use tonic::Status;
+
+pub use skep_objects::node::plugins::PluginKind;
 
 /// The delays after failed calls. A repaired plugin is noticed within the longest one.
 pub const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(30));

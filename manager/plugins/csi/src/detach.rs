@@ -1,11 +1,11 @@
 //! Takes a volume from a node that cannot release it.
 
 use skep_objects::{
-    cluster_volumes::{self, status_on, users_on},
     names,
     node::is_lost,
     quote::bare,
     task::id,
+    volumes::cluster_volumes::{self, status_on, users_on},
 };
 use skep_proto::{
     skep::{DetachVolumeRequest, VolumeChange},

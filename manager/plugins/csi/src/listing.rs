@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    cluster_volumes::{availability, driver, group, name, sources, users, users_on},
     names,
     node::is_lost,
     task::is_wanted,
-    volumes::{mounts, service_name},
+    volumes::{
+        cluster_volumes::{availability, driver, group, name, sources, users, users_on},
+        mounts, service_name,
+    },
 };
 use skep_proto::{
     skep::ClusterVolume,

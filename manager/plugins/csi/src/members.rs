@@ -2,11 +2,13 @@
 //! may take it.
 
 use skep_objects::{
-    cluster_volumes::{self, users},
     names,
     task::is_wanted,
-    volume_groups::{self, is_kept_for, owners},
-    volumes::must_stop,
+    volumes::{
+        cluster_volumes::{self, users},
+        must_stop,
+        volume_groups::{self, is_kept_for, owners},
+    },
 };
 use skep_proto::{
     skep::{UnpinVolumeRequest, VolumeChange},

@@ -1,10 +1,12 @@
 //! Describes how draining or removing a node affects its cluster volumes.
 
 use skep_objects::{
-    cluster_volumes::{is_single_node, name, sharing, status_on, users_on},
     names,
     task::is_alive,
-    volumes::service_name,
+    volumes::{
+        cluster_volumes::{is_single_node, name, sharing, status_on, users_on},
+        service_name,
+    },
 };
 use skep_proto::{
     skep::NodeData,

@@ -1,7 +1,7 @@
 //! The request of each step, and the meaning of its response. Pure.
 
 use prost::Message as _;
-use skep_objects::cluster_volumes::{is_single_node, name, sharing};
+use skep_objects::volumes::cluster_volumes::{is_single_node, name, sharing};
 use skep_proto::swarmkit::{
     Secret, Volume, VolumeInfo, VolumeSecret,
     volume_access_mode::{AccessType, Sharing},

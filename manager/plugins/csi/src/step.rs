@@ -1,6 +1,6 @@
 //! The calls that a volume needs, and what their errors mean. Pure.
 
-use skep_objects::cluster_volumes::{is_single_node, status_on};
+use skep_objects::volumes::cluster_volumes::{is_single_node, status_on};
 use skep_proto::swarmkit::{Volume, VolumeInfo, volume_publish_status::State};
 use skep_records::{ReadResult as _, cluster_volumes as records};
 use skep_store::Tables;

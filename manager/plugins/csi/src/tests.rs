@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::{task::is_wanted, volume_groups, volumes::must_stop};
+use skep_objects::{
+    task::is_wanted,
+    volumes::{must_stop, volume_groups},
+};
 use skep_plugin_client::Plugins;
 use skep_proto::{
     ids::Id,

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    cluster_volumes::{availability, csi_info, name, users, users_on},
     task::{id, is_wanted, status_error},
-    volume_groups,
-    volumes::{STOP_LABEL, must_stop},
+    volumes::{
+        STOP_LABEL,
+        cluster_volumes::{availability, csi_info, name, users, users_on},
+        must_stop, volume_groups,
+    },
 };
 use skep_plugin_client::explain_wait;
 use skep_proto::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
-use skep_objects::cluster_volumes::{driver, name};
+use skep_objects::volumes::cluster_volumes::{driver, name};
 use skep_plugin_client::{BACKOFF, Plugins, error_line};
 use skep_proto::{ids::VolumeId, swarmkit::Volume};
 use skep_raft_group::RaftGroup;

@@ -14,7 +14,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use skep_objects::{
-    plugins::{driver_secrets, secret_driver},
+    node::plugins::{driver_secrets, secret_driver},
     task::{id, is_wanted, state},
 };
 use skep_plugin_client::{BACKOFF, PluginKind, Plugins, explain_wait};

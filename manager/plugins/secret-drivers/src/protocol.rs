@@ -4,7 +4,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_objects::{names, plugins::SECRET_BYTES};
+use skep_objects::{names, node::plugins::SECRET_BYTES};
 use skep_plugin_client::error_line;
 use skep_proto::swarmkit::{EndpointSpec, Secret, Task};
 use skep_store::Object as _;

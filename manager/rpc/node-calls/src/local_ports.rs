@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use skep_objects::{containers::reporter, local_ports, node::machines};
+use skep_objects::{network::local_ports, node::machines, task::containers::reporter};
 use skep_proto::{
     skep::{LocalPort, LocalPorts, NodeCommand},
     swarmkit::Service,

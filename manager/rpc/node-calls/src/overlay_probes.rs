@@ -7,9 +7,11 @@ use std::{
 };
 
 use skep_objects::{
-    containers::reporter,
-    network::is_ingress,
-    overlay::{self, Member, Overlay},
+    network::{
+        is_ingress,
+        overlay::{self, Member, Overlay},
+    },
+    task::containers::reporter,
 };
 use skep_proto::{
     skep::{NodeCommand, OverlayPlan, OverlayProbes, OverlayTarget},

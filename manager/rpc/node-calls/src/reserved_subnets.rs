@@ -8,7 +8,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use skep_objects::{containers::reporter, node::machines, subnets};
+use skep_objects::{network::subnets, node::machines, task::containers::reporter};
 use skep_proto::{
     skep::{NodeCommand, ProjectRecord, ReservedSubnets},
     swarmkit::Network,

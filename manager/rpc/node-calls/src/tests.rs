@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use skep_api::{Caller, caller::CallerKind};
 use skep_objects::{
-    clones::{self, Machine},
     labels::LOCAL_PORTS,
+    node::clones::{self, Machine},
 };
 use skep_proto::{
     codec::SmallBufferCodec,

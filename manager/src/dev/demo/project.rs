@@ -10,7 +10,7 @@ use futures::stream;
 use prost::Message as _;
 use skep_client::backend::Backend;
 use skep_compose::{Context, Objects, Project, ProxyFile, Search, Source, load, load_project};
-use skep_objects::proxy;
+use skep_objects::https::proxy;
 use skep_proto::skep::{
     Deployment, DeploymentRequest, DeploymentRequestPart, DeploymentState, GetProjectRequest,
     ImportCertificateRequest, ProjectNetwork, ProjectRecord, WaitDeploymentRequest,

@@ -5,7 +5,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
-use skep_objects::{fixed_addresses, task_source::TaskSource};
+use skep_objects::{network::fixed_addresses, task::task_source::TaskSource};
 use skep_proto::{
     ids::{NetworkId, NodeId, TaskId},
     prost_types::Timestamp,

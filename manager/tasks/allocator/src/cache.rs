@@ -18,7 +18,10 @@ use std::{
 
 use ipnet::IpNet;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use skep_objects::{fixed_addresses, network::VXLAN_IDS_OPTION, task::has_ended};
+use skep_objects::{
+    network::{VXLAN_IDS_OPTION, fixed_addresses},
+    task::has_ended,
+};
 use skep_proto::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     interned::Interned,

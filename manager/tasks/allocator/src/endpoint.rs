@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use skep_objects::{fixed_addresses, service::is_ingress_port};
+use skep_objects::{network::fixed_addresses, service::is_ingress_port};
 use skep_proto::{
     ids::{NetworkId, ServiceId},
     swarmkit::{

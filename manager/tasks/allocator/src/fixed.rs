@@ -1,8 +1,8 @@
-//! What the [fixed addresses](skep_objects::fixed_addresses) of services mean for allocation.
+//! What the [fixed addresses](skep_objects::network::fixed_addresses) of services mean for allocation.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use skep_objects::fixed_addresses;
+use skep_objects::network::fixed_addresses;
 use skep_proto::{
     ids::{NetworkId, ServiceId},
     swarmkit::{Service, Task},

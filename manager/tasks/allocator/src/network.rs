@@ -5,10 +5,7 @@
 use std::{borrow::Cow, net::IpAddr};
 
 use ipnet::IpNet;
-use skep_objects::{
-    network::{PREDEFINED_LABEL, VXLAN_IDS_OPTION},
-    overlay::MTU_OPTION,
-};
+use skep_objects::network::{PREDEFINED_LABEL, VXLAN_IDS_OPTION, overlay::MTU_OPTION};
 use skep_proto::{
     ids::NetworkId,
     swarmkit::{Driver, IpamConfig, IpamOptions, Network, NetworkSpec, ipam_config::AddressFamily},

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use skep_objects::{
-    cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, is_cronjob, is_scheduled, is_suspended},
     labels::{self, CRON, CRON_SUSPEND, InvalidLabel},
-    service::is_job_spec,
+    service::{
+        cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, is_cronjob, is_scheduled, is_suspended},
+        is_job_spec,
+    },
     settings::{Overlap, ServiceSettings},
 };
 use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skep_ca::date_watch::is_from_future;
 use skep_objects::{
-    cron::{as_job, set_cronjob_status},
+    service::cron::{as_job, set_cronjob_status},
     settings::Overlap,
     task::{is_on_lost_node, is_on_worker, is_wanted},
 };

@@ -10,8 +10,8 @@ use std::{
 use skep_ca::{Clock, DateWatch};
 use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
-    cron::CRONJOB_ENABLE,
     labels,
+    service::cron::CRONJOB_ENABLE,
 };
 use skep_proto::{
     ids::ServiceId,

@@ -1,7 +1,7 @@
 //! The hours after each due time of a schedule, in which maintenance may begin.
 
 use skep_input::InvalidValue;
-use skep_objects::auto_update::schedule_in;
+use skep_objects::images::auto_update::schedule_in;
 
 use crate::Schedule;
 

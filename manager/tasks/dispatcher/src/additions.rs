@@ -3,9 +3,12 @@
 //! of Compose. [`super::sent_task`] decides when they are sent.
 
 use skep_objects::{
-    compose_containers, host_names,
-    stop_time::{self, StopTime},
-    swarm_images::Name,
+    images::swarm_images::Name,
+    service::compose_containers,
+    task::{
+        host_names,
+        stop_time::{self, StopTime},
+    },
 };
 use skep_proto::{pairing::mounts_docker_socket, swarmkit::Task};
 use skep_store::Tables;
@@ -19,7 +22,7 @@ pub fn apply_to(task: &Task) -> bool {
         mounts_docker_socket(spec) || Name::of_task(spec).is_some() || StopTime::of(spec).is_some()
     }) || host_names::of_task(task).is_some()
         || compose_containers::labels_of(task).is_some()
-        || skep_objects::holder::is_needed(task.spec.as_deref())
+        || skep_objects::task::holder::is_needed(task.spec.as_deref())
 }
 
 /// Writes the additions into the task's spec.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem::take};
 
-use skep_objects::compose_containers::{KEPT_LABELS, labels_of};
+use skep_objects::service::compose_containers::{KEPT_LABELS, labels_of};
 use skep_proto::swarmkit::Task;
 
 const TRAEFIK_PREFIX: &str = "traefik.";

@@ -5,7 +5,7 @@
 //! A task that is limited to discovery gets that socket on every node. Where there is none, its
 //! engine rejects the task.
 
-use skep_objects::api_role;
+use skep_objects::service::api_role;
 use skep_proto::{
     pairing::{
         SOCKET_LABEL, is_docker_socket_mount, is_managers_engine, label, mounts_docker_socket,

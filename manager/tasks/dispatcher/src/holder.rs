@@ -5,8 +5,10 @@ use std::{mem::take, time::Duration};
 
 use serde_json::{Value, json};
 use skep_objects::{
-    holder::{FILES, Fields, LABEL, MOUNT_FOLDER, RUN_MOUNT},
-    stop_time::ENGINE_DEFAULT,
+    task::{
+        holder::{FILES, Fields, LABEL, MOUNT_FOLDER, RUN_MOUNT},
+        stop_time::ENGINE_DEFAULT,
+    },
     volumes::service_name,
 };
 use skep_proto::{
@@ -70,7 +72,7 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
     container.capability_add = vec!["CAP_NET_ADMIN".into()];
     container.stop_signal = "SIGTERM".into();
     container.stop_grace_period =
-        grace_period.saturating_add(skep_objects::holder::EXTRA_STOP_TIME).try_into().ok();
+        grace_period.saturating_add(skep_objects::task::holder::EXTRA_STOP_TIME).try_into().ok();
     container.healthcheck = Some(HealthConfig {
         test: vec!["CMD".into(), program, "health".into(), task.id.clone()],
         interval: CHECK_INTERVAL.try_into().ok(),

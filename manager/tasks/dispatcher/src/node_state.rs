@@ -70,7 +70,7 @@ pub fn orphaned(task: &Task) -> Option<Task> {
     is_on_worker(task).then(|| {
         let mut orphaned = task.clone();
         orphaned.status.get_or_insert_default().state = TaskState::Orphaned.into();
-        skep_objects::task_end::record(task, &mut orphaned, true);
+        skep_objects::task::task_end::record(task, &mut orphaned, true);
         orphaned
     })
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use skep_objects::{task::has_ended, task_end};
+use skep_objects::task::{has_ended, task_end};
 use skep_proto::{
     ids::TaskId,
     prost_types::Timestamp,

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use skep_api::{Caller, CallerKind, OnDisconnect};
-use skep_objects::{clones::Machine, containers, node::has_no_engine, task::state};
+use skep_objects::{
+    node::{clones::Machine, has_no_engine},
+    task::{containers, state},
+};
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{

@@ -3,9 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use skep_objects::{
-    stop_time::kill_error,
-    strays, swarm_images,
-    task::{has_ended, is_new_status},
+    images::swarm_images,
+    task::{has_ended, is_new_status, stop_time::kill_error, strays},
 };
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use skep_objects::{containers::container_id, strays, task::is_on_worker};
+use skep_objects::task::{containers::container_id, is_on_worker, strays};
 use skep_proto::{
     ids::TaskId,
     pairing::{DAEMON_LABEL, label},

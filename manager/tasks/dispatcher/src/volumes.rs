@@ -2,9 +2,9 @@
 //! I/O.
 
 use skep_objects::{
-    cluster_volumes::{of_task, status_on},
-    plugins::{short, tagged},
+    node::plugins::{short, tagged},
     task::{is_wanted, state},
+    volumes::cluster_volumes::{of_task, status_on},
 };
 use skep_proto::{
     ids::{NodeId, VolumeId},

@@ -4,8 +4,10 @@
 use prost::Message;
 use rand::Rng;
 use skep_allocator::AllocationCache;
-use skep_objects::readiness::awaited_port;
-use skep_objects::{cron::as_job, task::state, task_source::TaskSource};
+use skep_objects::{
+    service::{cron::as_job, readiness::awaited_port},
+    task::{state, task_source::TaskSource},
+};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::MoveReason,

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use skep_objects::{
-    cluster_volumes::{IN_USE, is_single_node, of_task, sharing, users},
-    successor::predecessor,
-    task::{is_on_worker, state},
-    volumes::mounts,
+    task::{is_on_worker, state, successor::predecessor},
+    volumes::{
+        cluster_volumes::{IN_USE, is_single_node, of_task, sharing, users},
+        mounts,
+    },
 };
 use skep_proto::swarmkit::{Task, TaskState, volume_access_mode::Sharing};
 use skep_store::Tables;

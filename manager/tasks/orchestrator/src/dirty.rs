@@ -1,9 +1,8 @@
 //! Whether a task has to be replaced to match its service's spec.
 
 use skep_objects::{
-    api_role::is_limited,
-    task::{is_wanted, state},
-    task_source::TaskSource,
+    service::api_role::is_limited,
+    task::{is_wanted, state, task_source::TaskSource},
 };
 use skep_proto::{
     interned::Interned,

@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use skep_objects::{
     service::is_job,
-    successor::has_never_run,
-    task::{ended_by_itself, is_wanted, state},
-    task_end::{has_completed, is_of_compose_service, is_stopped_server},
+    task::{
+        ended_by_itself, is_wanted, state,
+        successor::has_never_run,
+        task_end::{has_completed, is_of_compose_service, is_stopped_server},
+    },
 };
 use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    cron::is_scheduled,
+    service::cron::is_scheduled,
     task::{is_alive, state},
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState, service_spec::Mode};

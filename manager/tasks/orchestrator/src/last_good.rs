@@ -11,14 +11,16 @@ use std::{
 
 use rand::Rng;
 use skep_objects::{
-    service::{can_mix_endpoints, is_global, is_job},
+    service::{can_mix_endpoints, is_global, is_job, update_phase::UpdatePhase},
     settings::ServiceSettings,
-    slot_failures::failure_times,
-    successor::{REPLACES_LABEL, predecessor},
-    task::{ended_by_itself, id, is_wanted, state},
-    task_end::{creation_time, has_exited, is_recorded, run_time},
-    task_source::TaskSource,
-    update_phase::UpdatePhase,
+    task::{
+        ended_by_itself, id, is_wanted,
+        slot_failures::failure_times,
+        state,
+        successor::{REPLACES_LABEL, predecessor},
+        task_end::{creation_time, has_exited, is_recorded, run_time},
+        task_source::TaskSource,
+    },
 };
 use skep_proto::{
     skep::ProvenSpec,

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use skep_input::duration::{duration, duration_text};
 use skep_objects::{
-    autoscale::replicas,
-    containers::{is_running, tasks_of},
     node::{is_down_or_removed, is_up_to_date},
-    service::DRAIN_DELAY_MAX,
+    service::{DRAIN_DELAY_MAX, autoscale::replicas},
     settings::ServiceSettings,
-    task::{is_wanted, state},
+    task::{
+        containers::{is_running, tasks_of},
+        is_wanted, state,
+    },
 };
 use skep_proto::{
     ids::TaskId,

@@ -3,7 +3,7 @@
 use skep_objects::{
     node::{is_down, is_drained},
     settings::ServiceSettings,
-    task_source::TaskSource,
+    task::task_source::TaskSource,
 };
 use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,

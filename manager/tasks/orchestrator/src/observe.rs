@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, switch},
-    readiness::{awaited_port, is_ready},
-    service::is_global,
-    strays,
-    task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
-    task_end::{has_finished, was_interrupted},
-    update_phase::UpdatePhase,
+    service::{
+        is_global,
+        readiness::{awaited_port, is_ready},
+        update_phase::UpdatePhase,
+    },
+    task::{
+        ended_by_itself, has_ended, has_failed, is_wanted, state, strays,
+        task_end::{has_finished, was_interrupted},
+    },
     volumes::must_stop,
 };
 use skep_proto::{

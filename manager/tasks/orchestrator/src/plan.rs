@@ -5,13 +5,10 @@
 use std::{collections::HashSet, sync::Arc};
 
 use skep_objects::{
-    cron::as_job,
     names,
-    service::{is_global, is_job},
-    sticky::is_sticky,
+    service::{cron::as_job, is_global, is_job, update_phase::UpdatePhase},
     task::{has_failed, id, is_wanted, state},
-    update_phase::UpdatePhase,
-    volumes::{must_stop, of_slot},
+    volumes::{must_stop, of_slot, sticky::is_sticky},
 };
 use skep_placement::{sticky_slots, waits_for_node};
 use skep_proto::{

@@ -4,10 +4,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use skep_objects::{
-    cron::{as_job, is_scheduled},
-    slot_failures::{failure_times, is_recent_failure},
-    task::{ended_by_itself, has_ended, is_wanted, state},
-    task_end::{has_crashed, status_time},
+    service::cron::{as_job, is_scheduled},
+    task::{
+        ended_by_itself, has_ended, is_wanted,
+        slot_failures::{failure_times, is_recent_failure},
+        state,
+        task_end::{has_crashed, status_time},
+    },
 };
 use skep_proto::{
     ids::ServiceId,

@@ -6,12 +6,14 @@
 use std::time::SystemTime;
 
 use skep_objects::{
-    containers::tasks_of,
-    service::is_job,
-    task::{is_alive, is_wanted, state},
-    task_end::run_time,
-    task_source::TaskSource,
-    update_phase::{UpdatePhase, tolerates_failures},
+    service::{
+        is_job,
+        update_phase::{UpdatePhase, tolerates_failures},
+    },
+    task::{
+        containers::tasks_of, is_alive, is_wanted, state, task_end::run_time,
+        task_source::TaskSource,
+    },
 };
 use skep_proto::{
     skep::ProvenSpec,

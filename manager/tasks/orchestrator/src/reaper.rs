@@ -3,8 +3,7 @@
 
 use skep_objects::{
     cluster::{self, DEFAULT_TASK_HISTORY},
-    stop_time::was_killed,
-    task::{has_ended, id, is_wanted, state},
+    task::{has_ended, id, is_wanted, state, stop_time::was_killed},
     volumes::must_stop,
 };
 use skep_proto::swarmkit::{Cluster, Task, TaskState};

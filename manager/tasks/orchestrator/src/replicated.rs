@@ -8,7 +8,11 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::{names, sticky::is_sticky, successor::predecessor, task::state};
+use skep_objects::{
+    names,
+    task::{state, successor::predecessor},
+    volumes::sticky::is_sticky,
+};
 use skep_placement::sticky_slots;
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_records::ReadResult as _;

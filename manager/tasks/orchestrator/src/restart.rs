@@ -8,10 +8,13 @@ use std::{sync::Arc, time::Duration};
 
 use skep_objects::{
     node::{is_down, is_drained},
-    one_off::is_only_attempt,
-    slot_failures::failure_times,
-    task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay, state},
-    task_end::{has_completed, is_failed_one_shot, was_interrupted},
+    service::one_off::is_only_attempt,
+    task::{
+        ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, restart_delay,
+        slot_failures::failure_times,
+        state,
+        task_end::{has_completed, is_failed_one_shot, was_interrupted},
+    },
     volumes::must_stop,
 };
 use skep_proto::{

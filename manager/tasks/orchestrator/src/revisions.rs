@@ -6,8 +6,8 @@ use std::sync::Arc;
 use prost::Message as _;
 use skep_objects::{
     service::is_job,
-    sticky,
     task::{is_wanted, state},
+    volumes::sticky,
 };
 use skep_proto::{
     prost_types::Timestamp,

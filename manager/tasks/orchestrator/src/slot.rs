@@ -8,18 +8,16 @@ use rand::Rng;
 use skep_objects::{
     cluster,
     node::is_down_or_removed,
-    one_off::{Purpose, purpose_of_task},
-    readiness::{self, is_ready},
-    service::is_job,
-    slot_failures,
-    sticky::is_sticky_slot,
-    successor::predecessor,
+    service::{
+        is_job,
+        one_off::{Purpose, purpose_of_task},
+        readiness::{self, is_ready},
+    },
     task::{
         ended_by_itself, has_ended, has_failed, id, is_alive, is_of_job, is_on_worker, is_wanted,
-        state,
+        slot_failures, state, successor::predecessor, task_source::TaskSource,
     },
-    task_source::TaskSource,
-    volumes::must_stop,
+    volumes::{must_stop, sticky::is_sticky_slot},
 };
 use skep_placement::stays_on_node;
 use skep_proto::{

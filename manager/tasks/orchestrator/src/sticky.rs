@@ -6,12 +6,10 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    data_group::DataGroup,
-    sticky::is_sticky_slot,
-    task::{id, is_on_worker, is_wanted},
-    task_source::TaskSource,
-    volumes::service_name,
-    writers::written_by_task,
+    task::{id, is_on_worker, is_wanted, task_source::TaskSource},
+    volumes::{
+        data_group::DataGroup, service_name, sticky::is_sticky_slot, writers::written_by_task,
+    },
 };
 use skep_placement::{Subject, locate, record, waits_for_node};
 use skep_proto::{
@@ -51,7 +49,11 @@ pub(super) fn unpin_if_turned_off(
     service: &Service,
     at: SlotId,
 ) -> Result<(), StoreError> {
-    if service.spec.as_ref().is_none_or(|spec| skep_objects::sticky::label(spec) != Some(false)) {
+    if service
+        .spec
+        .as_ref()
+        .is_none_or(|spec| skep_objects::volumes::sticky::label(spec) != Some(false))
+    {
         return Ok(());
     }
     let waiting: Vec<_> = tasks_at(tx, at)

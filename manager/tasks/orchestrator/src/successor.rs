@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 
 use rand::Rng;
 use skep_objects::{
-    readiness::is_ready,
+    service::{readiness::is_ready, update_phase::UpdatePhase},
     settings::ServiceSettings,
-    successor::{REPLACES_LABEL, mark, predecessor},
-    task::{id, state},
-    update_phase::UpdatePhase,
+    task::{
+        id, state,
+        successor::{REPLACES_LABEL, mark, predecessor},
+    },
 };
 use skep_proto::swarmkit::{Task, TaskState};
 

@@ -5,9 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 use rand::Rng;
 use skep_objects::{
     service::{is_global, is_job},
-    task::{CREATED, is_wanted, state},
-    task_end::WRONG_DATE_MIN,
-    task_source::TaskSource,
+    task::{CREATED, is_wanted, state, task_end::WRONG_DATE_MIN, task_source::TaskSource},
 };
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},

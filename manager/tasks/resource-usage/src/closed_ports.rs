@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    containers::{is_running, tasks_of},
-    local_ports::{self, LocalPort},
     names,
+    network::local_ports::{self, LocalPort},
     node::is_engine,
+    task::containers::{is_running, tasks_of},
 };
 use skep_proto::{
     pairing::{DAEMON_LABEL, label},

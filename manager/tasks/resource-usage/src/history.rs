@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use skep_ca::Clock;
-use skep_objects::containers::is_running;
+use skep_objects::task::containers::is_running;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{ResourceUsage, UsagePoint},

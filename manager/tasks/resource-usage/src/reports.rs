@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use skep_objects::{containers::reporter, node::has_no_engine};
+use skep_objects::{node::has_no_engine, task::containers::reporter};
 use skep_proto::{
     pairing::partner_id,
     skep::{ContainerAccess, KeptData, LocalPort, MachineReport, NodeReport, ResourceUsage},

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
-    containers::{self, is_running},
     labels::STACK,
     names,
     node::{is_lost, runs_tasks},
-    task::is_attachment,
+    task::{
+        containers::{self, is_running},
+        is_attachment,
+    },
 };
 use skep_proto::{
     skep::{GetUsageResponse, UsageGroup, UsageRow},

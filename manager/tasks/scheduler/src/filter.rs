@@ -6,7 +6,9 @@
 //! and are evaluated again after every placement.
 
 use skep_objects::{
-    cluster_volumes::IN_USE, engine_fields::has_engine, holder, swarm_images::can_pull,
+    images::swarm_images::can_pull,
+    task::{engine_fields::has_engine, holder},
+    volumes::cluster_volumes::IN_USE,
 };
 use skep_proto::swarmkit::Node;
 

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::local_ports::{self, LocalPort};
+use skep_objects::network::local_ports::{self, LocalPort};
 use skep_proto::{ids::Id, swarmkit::Service};
 use skep_store::Tables;
 

@@ -1,8 +1,9 @@
 //! The requirements of a task for its node, extracted once for all tasks of a spec.
 
 use skep_objects::{
-    cluster_volumes::GROUP_PREFIX, engine_fields::min_engine, holder, swarm_images::Name,
-    task::is_attachment, volume_groups::Owner, volumes::spec_name,
+    images::swarm_images::Name,
+    task::{engine_fields::min_engine, holder, is_attachment},
+    volumes::{cluster_volumes::GROUP_PREFIX, spec_name, volume_groups::Owner},
 };
 use skep_proto::{
     ids::Id,

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use skep_objects::successor::predecessor;
+use skep_objects::task::successor::predecessor;
 use skep_proto::{
     ids::{Id, TaskId},
     swarmkit::Task,

@@ -12,7 +12,7 @@ use std::{
 };
 
 use skep_objects::{
-    local_ports,
+    network::local_ports,
     task::{self, ended_by_itself, is_wanted},
 };
 use skep_proto::{

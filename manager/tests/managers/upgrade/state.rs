@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
 use skep_objects::{
-    holder::{Fields, owner_of},
     names,
+    task::holder::{Fields, owner_of},
 };
 use skep_proto::{
     skep::{

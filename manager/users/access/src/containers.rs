@@ -1,6 +1,6 @@
 //! Access rules for reaching the container of a task, and for viewing usage and health.
 
-use skep_objects::containers;
+use skep_objects::task::containers;
 use skep_proto::{
     roles::Permission::{Administer, Deploy, Discover, Exec, View},
     skep::{

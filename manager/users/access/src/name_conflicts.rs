@@ -5,8 +5,8 @@
 
 use skep_input::InvalidValue;
 use skep_objects::{
-    dns_names::{Conflict, attachments, new_conflicts},
-    proxy,
+    https::proxy,
+    network::dns_names::{Conflict, attachments, new_conflicts},
     quote::bare,
     volumes::spec_name,
 };

@@ -1,7 +1,7 @@
 //! Access rules for `skep run`. It deploys a job, so it needs a deployer, and the job must be one
 //! that the deployer could write. Only that user may read its output.
 
-use skep_objects::one_off::{self, Purpose};
+use skep_objects::service::one_off::{self, Purpose};
 use skep_proto::{
     role_constraint::as_written,
     roles::Permission::{Administer, Deploy},

@@ -6,7 +6,7 @@ use skep_input::{
     InvalidValue,
     quantities::{cpus_text, memory_bytes, memory_text, nano_cpus},
 };
-use skep_objects::plugins;
+use skep_objects::node::plugins;
 use skep_proto::skep::StackPolicy;
 use skep_records::ReadError;
 use skep_store::{Kind, Tables};

@@ -1,6 +1,6 @@
 //! The target of a request, for the audit log: names, never payloads.
 
-use skep_objects::{names, swarm_images::repository};
+use skep_objects::{images::swarm_images::repository, names};
 use skep_proto::{
     roles::Permission,
     skep::{self, canary_selector, deployment_request::Source},

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use skep_diagnosis::ObjectKind;
-use skep_objects::data_names;
 use skep_objects::{
-    containers::{service, tasks_of},
+    backups::data_names,
+    task::containers::{service, tasks_of},
     volumes::{of_slot, of_task},
 };
 use skep_proto::{
@@ -14,11 +14,10 @@ use skep_proto::{
     swarmkit::Service,
 };
 
-use crate::scope::HIDDEN;
 use crate::{
     Scope,
     redact::Visible,
-    scope::{stack_of, without_words},
+    scope::{HIDDEN, stack_of, without_words},
 };
 
 impl Visible for ClusterVolume {

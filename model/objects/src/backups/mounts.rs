@@ -10,9 +10,9 @@ use skep_proto::{
 };
 
 use crate::{
-    data_names, host_paths,
+    backups::data_names,
     quote::bare,
-    volumes::{self, is_per_task, mounts},
+    volumes::{self, host_paths, is_per_task, mounts},
 };
 
 /// How the files of a mount are saved.

@@ -5,7 +5,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::*;
-use crate::{sticky, warnings};
+use crate::{service::warnings, volumes::sticky};
 
 /// The service `db`. Each label is written without its beginning `skep.volume-backup`.
 fn spec(labels: &[&str]) -> ServiceSpec {

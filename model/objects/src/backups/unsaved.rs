@@ -4,12 +4,11 @@ use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
 use super::{BackupPolicy, Selection, Storage, WrittenData, all_data, is_declined};
 use crate::{
-    cron::has_cronjob_labels,
-    host_paths::is_compose,
     labels::{VOLUME_BACKUP, VOLUME_BACKUP_DUMP_OF, VOLUME_BACKUP_ONLY},
     quote::bare,
+    service::cron::has_cronjob_labels,
     settings::ServiceSettings,
-    volumes::spec_name,
+    volumes::{host_paths::is_compose, spec_name},
 };
 
 /// The beginning of the warning about mounts that cannot be saved.

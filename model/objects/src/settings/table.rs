@@ -21,14 +21,15 @@ use super::{
     row::settings,
 };
 use crate::{
-    auto_update,
     backups::{self, Retention},
-    cron::is_scheduled,
-    https,
-    https_route::{self, Backend, Redirect},
+    https::{
+        self,
+        https_route::{self, Backend, Redirect},
+    },
+    images::auto_update,
     labels::InvalidLabel,
-    service::is_job,
-    sticky::is_sticky_in,
+    service::{cron::is_scheduled, is_job},
+    volumes::sticky::is_sticky_in,
 };
 
 settings! {
@@ -107,7 +108,7 @@ settings! {
         help: "Run all tasks of the stack's services with this value on the one node that has \
             their data",
         form: Named("NAME"),
-        validate: Some(crate::data_group::check),
+        validate: Some(crate::volumes::data_group::check),
         without_skep: "may run on different nodes, each with its own copy of the data; first \
             add a constraint on the node",
     }
@@ -126,7 +127,7 @@ settings! {
         without_skep: "may run on an older engine",
     }
 
-    LOCAL_PORTS = "skep.local-ports", local_ports: Vec<crate::local_ports::LocalPort> = crate::local_ports::parse {
+    LOCAL_PORTS = "skep.local-ports", local_ports: Vec<crate::network::local_ports::LocalPort> = crate::network::local_ports::parse {
         help: "Ports that are open on one address of the task's node, such as 127.0.0.1:8080:80; \
             set by skep up",
         form: Named("ADDRESS:PORT:TARGET[/udp],…"),

@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
     cluster,
-    data_group::DataGroup,
-    host_paths::{self, HostPath},
     service::is_job_spec,
-    sticky::is_sticky_in,
-    volumes::{of_task, slots, spec_name},
-    writers::mounted_volumes,
+    volumes::{
+        data_group::DataGroup,
+        host_paths::{self, HostPath},
+        of_task, slots, spec_name,
+        sticky::is_sticky_in,
+        writers::mounted_volumes,
+    },
 };
 use skep_proto::{
     skep::{Deployment, DeploymentState, StickySlot, VolumePin},
@@ -98,7 +100,7 @@ impl Members {
     pub fn tasks<'m>(&'m self, tables: &'m Tables) -> impl Iterator<Item = &'m Task> {
         let service = move |spec| tables.find_one::<Service>(By::Name(spec_name(spec).to_owned()));
         let services = self.0.iter().filter_map(service);
-        services.flat_map(move |service| skep_objects::containers::tasks_of(tables, service))
+        services.flat_map(move |service| skep_objects::task::containers::tasks_of(tables, service))
     }
 
     /// A pin of one of their volumes. It belongs to a sticky member, if there is one.

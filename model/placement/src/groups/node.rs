@@ -3,12 +3,9 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    constraint::Constraints,
-    data_group::is_of_member,
-    host_paths,
-    node::{is_drained, is_lost},
+    node::{constraint::Constraints, is_drained, is_lost},
     task::{is_alive, is_of_job, is_on_worker, state},
-    volumes::{of_task, service_name, spec_name},
+    volumes::{data_group::is_of_member, host_paths, of_task, service_name, spec_name},
 };
 use skep_proto::{
     ids::NodeId,

@@ -7,8 +7,9 @@
 //! 5. Without those, a task with data waits for a machine that has shut down in an orderly way.
 
 use skep_objects::{
-    containers::tasks_of, data_group::DataGroup, host_paths, one_off::as_task_of_slot,
-    service::is_global, sticky::is_sticky, task::is_alive, volumes::of_task,
+    service::{is_global, one_off::as_task_of_slot},
+    task::{containers::tasks_of, is_alive},
+    volumes::{data_group::DataGroup, host_paths, of_task, sticky::is_sticky},
 };
 use skep_proto::{
     ids::NodeId,

@@ -1,12 +1,9 @@
 //! The node of a one-off task whose service is not kept on any node.
 
 use skep_objects::{
-    constraint::Constraints,
-    containers::tasks_of,
-    host_paths,
-    node::{is_drained, is_lost},
-    task::{created_at, is_alive},
-    volumes::{mounts, of_task},
+    node::{constraint::Constraints, is_drained, is_lost},
+    task::{containers::tasks_of, created_at, is_alive},
+    volumes::{host_paths, mounts, of_task},
 };
 use skep_proto::{
     ids::NodeId,

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    constraint::Constraints,
     names,
+    node::constraint::Constraints,
     settings::ServiceSettings,
-    sticky::is_sticky,
     task::{created_at, is_of_job},
-    volumes::{Mounted, of_task, other_data, service_name},
+    volumes::{Mounted, of_task, other_data, service_name, sticky::is_sticky},
 };
 use skep_proto::{
     ids::NodeId,

@@ -2,8 +2,8 @@
 
 use skep_objects::{
     service::{is_global, is_job},
-    sticky,
     task::created_at,
+    volumes::sticky,
 };
 use skep_proto::{
     ids::NodeId,

@@ -5,8 +5,8 @@
 //! slot on that node until the engine has accepted the paths.
 
 use skep_objects::{
-    host_paths::{self, HostPath, had_paths},
     task::{is_alive, state},
+    volumes::host_paths::{self, HostPath, had_paths},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::Tables;

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    host_paths::{HostPath, is_compose},
     names,
-    one_off::as_task_of_slot,
-    sticky::is_sticky,
+    service::one_off::as_task_of_slot,
     task::status_error,
+    volumes::{
+        host_paths::{HostPath, is_compose},
+        sticky::is_sticky,
+    },
 };
 use skep_proto::{
     ids::NodeId,

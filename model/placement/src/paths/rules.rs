@@ -3,7 +3,7 @@
 //! A folder is created only if no node has, or may have, data at its path.
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::{host_paths::HostPath, quote::bare};
+use skep_objects::{quote::bare, volumes::host_paths::HostPath};
 use skep_proto::skep::found_paths::State::{self, Filled, Missing};
 
 const CONNECT_DEVICE: &str = "connect the device, or load its driver";

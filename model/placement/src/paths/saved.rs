@@ -1,13 +1,16 @@
-//! The host paths that backups save and restore, named as in [`skep_objects::data_names`].
+//! The host paths that backups save and restore, named as in [`skep_objects::backups::data_names`].
 //!
 //! A path has no pin. It is on the node of the sticky slots that mount it, and it is locked while
 //! an operation says so.
 
 use skep_objects::{
-    data_group::DataGroup,
-    data_names,
-    host_paths::{self, is_of_system},
-    volumes::{self, binds, mounts, mounts_path, spec_name},
+    backups::data_names,
+    volumes::{
+        self, binds,
+        data_group::DataGroup,
+        host_paths::{self, is_of_system},
+        mounts, mounts_path, spec_name,
+    },
 };
 use skep_proto::{
     ids::NodeId,

@@ -1,6 +1,6 @@
 //! How tasks, nodes and operations change where a task may start.
 
-use skep_objects::one_off;
+use skep_objects::service::one_off;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! A task that can run on only one node, which may lack its host path.
 
-use skep_objects::host_paths::HostPath;
+use skep_objects::volumes::host_paths::HostPath;
 use skep_proto::skep::found_paths::State::{Empty, Filled, Missing};
 
 use crate::paths::rules::{Answer, Host, on_one_node};

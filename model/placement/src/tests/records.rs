@@ -1,6 +1,6 @@
 //! When slots and pins are written, moved and removed.
 
-use skep_objects::{one_off, task_source::TaskSource};
+use skep_objects::{service::one_off, task::task_source::TaskSource};
 use skep_proto::{
     skep::{DataMark, FoundData, PinnedData, pinned_data::State},
     sticky::pinned_node,

@@ -1,6 +1,10 @@
 //! The words that describe a service, and what the store has.
 
-use skep_objects::{host_paths, labels, service::is_job, volumes::STOP_LABEL};
+use skep_objects::{
+    labels,
+    service::is_job,
+    volumes::{STOP_LABEL, host_paths},
+};
 use skep_proto::{
     pairing::{DAEMON_LABEL, labels_mut},
     skep::{

@@ -3,8 +3,8 @@
 use std::{cell::OnceCell, collections::BTreeMap, fmt, sync::Arc};
 
 use skep_objects::{
-    auto_update::{self, has_data, unversioned_tag},
     backups::is_declined,
+    images::auto_update::{self, has_data, unversioned_tag},
     labels::{self, AUTO_UPDATE, AUTO_UPDATE_ANY_VERSION, VOLUME_BACKUP},
     names,
 };

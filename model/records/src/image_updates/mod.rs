@@ -7,13 +7,18 @@ use std::cmp::Reverse;
 
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
-    auto_update::{WRITTEN_IMAGE_LABEL, has_data},
-    containers::tasks_of,
-    data_names, labels, names,
-    one_off::purpose_of_service,
+    backups::data_names,
+    images::{
+        auto_update::{WRITTEN_IMAGE_LABEL, has_data},
+        swarm_images::Name,
+    },
+    labels, names,
+    service::one_off::purpose_of_service,
     settings::ServiceSettings,
-    swarm_images::Name,
-    task_end::{run_time, status_time},
+    task::{
+        containers::tasks_of,
+        task_end::{run_time, status_time},
+    },
     volumes::mounts,
 };
 use skep_proto::{

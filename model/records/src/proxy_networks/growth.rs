@@ -6,12 +6,16 @@
 //! until the proxy ends. The node's daemon then connects the container, with that address.
 
 use skep_objects::{
-    containers::{self, tasks_of},
-    dns_names::attachments,
-    encryption,
-    project_networks::{self, has_proxy_task, late_attachments, proxy_task_id},
-    proxy::{PROJECTS_MAX, SERVICE, STACK},
-    task::{self, has_ended, is_wanted, state},
+    https::{
+        project_networks::{self, has_proxy_task, late_attachments, proxy_task_id},
+        proxy::{PROJECTS_MAX, SERVICE, STACK},
+    },
+    network::{dns_names::attachments, encryption},
+    task::{
+        self,
+        containers::{self, tasks_of},
+        has_ended, is_wanted, state,
+    },
 };
 use skep_proto::{
     ids::{NetworkId, TaskId},

@@ -8,15 +8,18 @@ pub mod growth;
 
 use skep_input::InvalidValue;
 use skep_objects::{
-    containers::{self, is_running, tasks_of},
-    dns_names::attachments,
-    encryption,
+    https::{
+        project_networks::{self, is_free, is_name, lacks_network, name_of, stacks_on},
+        proxy,
+    },
     labels::{self, STACK},
     names,
+    network::{dns_names::attachments, encryption},
     node::is_lost,
-    project_networks::{self, is_free, is_name, lacks_network, name_of, stacks_on},
-    proxy,
-    task::is_wanted,
+    task::{
+        containers::{self, is_running, tasks_of},
+        is_wanted,
+    },
     volumes::spec_name,
 };
 use skep_proto::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use prost::bytes::Bytes;
-use skep_objects::plugins::SECRET_BYTES;
+use skep_objects::node::plugins::SECRET_BYTES;
 use skep_proto::swarmkit::{
     Annotations, ConfigReference, ConfigSpec, ContainerSpec, Driver, FileTarget, Mount,
     SecretReference, SecretSpec, config_reference,
@@ -14,11 +14,19 @@ use skep_proto::swarmkit::{
     secret_reference,
 };
 
-use super::content::{BYTES_MAX, Content, FILES_MAX, joined};
-use super::sources::{Bind, Source};
-use super::{guess, shell_option};
-use crate::translation::draft::{Draft, Mounted};
-use crate::{Objects, names, objects::Stack, translation::report::Report};
+use super::{
+    content::{BYTES_MAX, Content, FILES_MAX, joined},
+    guess, shell_option,
+    sources::{Bind, Source},
+};
+use crate::{
+    Objects, names,
+    objects::Stack,
+    translation::{
+        draft::{Draft, Mounted},
+        report::Report,
+    },
+};
 
 /// A swarm stores no empty payload, but this template gives an empty file.
 const EMPTY_TEMPLATE: &str = "{{/* an empty file */}}";

@@ -2,8 +2,8 @@
 
 use skep_compose::{Context, Selection, load_selection};
 use skep_objects::{
-    fixed_addresses,
     labels::{self, RESERVED_ADDRESSES},
+    network::fixed_addresses,
     service::starts_first,
 };
 use skep_proto::{

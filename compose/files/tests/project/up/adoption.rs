@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use skep_compose::{AdoptedVolume, Context};
-use skep_objects::{host_names::HostNames, labels::HOST_NAMES, ports::KEEPALIVE_SYSCTL};
+use skep_objects::{
+    labels::HOST_NAMES, network::ports::KEEPALIVE_SYSCTL, task::host_names::HostNames,
+};
 use skep_proto::{
     skep::{
         IpvsSupport, ProjectRecord,

@@ -2,8 +2,8 @@
 
 use skep_compose::Context;
 use skep_objects::{
-    holder::LABEL,
     labels::{DATA_GROUP, LOCAL_PORTS, STICKY},
+    task::holder::LABEL,
 };
 use skep_proto::swarmkit::update_config::UpdateOrder;
 

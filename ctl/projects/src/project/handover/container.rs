@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use skep_objects::{
-    compose_containers::{NUMBER_LABEL, SERVICE_LABEL},
     labels::COMPOSE_PROJECT,
+    service::compose_containers::{NUMBER_LABEL, SERVICE_LABEL},
 };
 use skep_proto::pairing::is_docker_socket;
 

@@ -8,7 +8,7 @@ use skep_compose::with_tag;
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_ctl_services::service::registry::{Pinned, look_up};
 use skep_docker_json::image::ImageReference;
-use skep_objects::swarm_images::has_registry;
+use skep_objects::images::swarm_images::has_registry;
 
 use super::{
     container::{Container, items, text, time},

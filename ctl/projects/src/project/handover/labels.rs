@@ -6,9 +6,9 @@ use serde_json::Value;
 use skep_client::machines::StoredNodes as _;
 use skep_ctl_base::connect::Connection;
 use skep_objects::{
-    compose_containers::{KEPT_LABELS, drops_labels},
-    holder::Fields,
     names::hostname,
+    service::compose_containers::{KEPT_LABELS, drops_labels},
+    task::holder::Fields,
 };
 use skep_proto::swarmkit::{NodeRole, ServiceSpec, list_nodes_request::Filters};
 

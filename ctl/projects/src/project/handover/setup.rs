@@ -12,7 +12,11 @@ use bytes::Bytes;
 use serde_json::Value;
 use skep_compose::{Objects, cleaned, is_anonymous_volume, unescaped};
 use skep_ctl_base::errors::Failure;
-use skep_objects::{dns_names::attachments, host_paths, local_ports, proxy};
+use skep_objects::{
+    https::proxy,
+    network::{dns_names::attachments, local_ports},
+    volumes::host_paths,
+};
 use skep_proto::{
     skep::ProjectRecord,
     swarmkit::{

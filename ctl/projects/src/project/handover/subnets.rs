@@ -14,7 +14,7 @@ use skep_ctl_base::{
 };
 use skep_objects::{
     labels::COMPOSE_PROJECT,
-    subnets::{self, is_within, overlap},
+    network::subnets::{self, is_within, overlap},
 };
 use skep_proto::{
     skep::{MachineRoutes, project_record::adoption::Subnet},

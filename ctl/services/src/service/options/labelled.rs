@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use clap::{Arg, ArgMatches, Command};
 use skep_ctl_base::errors::Failure;
 use skep_objects::{
-    https_route::PROTECTIONS,
+    https::https_route::PROTECTIONS,
     settings::{SETTINGS, Setting, ValueForm},
 };
 use skep_proto::swarmkit::ServiceSpec;

@@ -10,7 +10,7 @@ use skep_ctl_base::{
     connect::Connection, console::is_captured, errors::Failure, remote::restricted_user,
 };
 use skep_docker_json::image::ImageReference;
-use skep_objects::swarm_images::has_registry;
+use skep_objects::images::swarm_images::has_registry;
 use skep_proto::{
     roles::Permission,
     swarmkit::{ContainerSpec, Platform},

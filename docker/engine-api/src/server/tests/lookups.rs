@@ -5,7 +5,7 @@ use http::{Method, StatusCode, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message as _;
 use serde_json::{Value, json};
-use skep_objects::holder::{HELD_BY_LABEL, RUN_MOUNT};
+use skep_objects::task::holder::{HELD_BY_LABEL, RUN_MOUNT};
 use skep_proto::{reason::Reason, swarmkit::Service};
 use tempfile::TempDir;
 use tokio::net::UnixListener;

@@ -11,10 +11,12 @@ use std::{
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_control::control::service::insert;
 use skep_objects::{
-    containers::is_running,
-    task::{is_wanted, state},
-    task_end::{elapsed, has_crashed, status_time},
-    update_phase::UpdatePhase,
+    service::update_phase::UpdatePhase,
+    task::{
+        containers::is_running,
+        is_wanted, state,
+        task_end::{elapsed, has_crashed, status_time},
+    },
 };
 use skep_proto::swarmkit::{
     Service, Task, TaskState, restart_policy::RestartCondition, update_config::UpdateOrder,

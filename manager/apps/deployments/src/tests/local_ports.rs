@@ -1,6 +1,6 @@
 //! Ports that are open on one address only.
 
-use skep_objects::{labels::LOCAL_PORTS, local_ports::PORTS_MAX};
+use skep_objects::{labels::LOCAL_PORTS, network::local_ports::PORTS_MAX};
 use skep_proto::{skep::DeploymentRequest, swarmkit::Node};
 
 use super::world::*;

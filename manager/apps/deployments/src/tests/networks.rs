@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use futures::future::join_all;
 use skep_deployer::names::STACK_LABEL;
 use skep_objects::{
-    containers,
+    https::{project_networks, proxy},
     labels::{COMPOSE, HTTPS},
-    names, project_networks, proxy,
-    task::is_attachment,
+    names,
+    task::{containers, is_attachment},
 };
 use skep_proto::{
     skep::{

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_control::origin::Author;
 use skep_deployer::references::container;
-use skep_objects::{labels::COMPOSE, task::state, update_phase::UpdatePhase};
+use skep_objects::{labels::COMPOSE, service::update_phase::UpdatePhase, task::state};
 use skep_proto::{
     skep::{
         CreateOneOffRequest, DeploymentRequest, OneOffOptions, StartOneOffRequest,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_deployer::references::container;
-use skep_objects::{task::is_alive, task_end};
+use skep_objects::task::{is_alive, task_end};
 use skep_proto::{
     skep::{
         DependencyCondition::{Completed, Started},

@@ -1,7 +1,7 @@
 //! The password of a site through failed releases, renames and rollbacks.
 
 use skep_objects::{
-    https_route::password_secret,
+    https::https_route::password_secret,
     labels::{HTTPS, HTTPS_PASSWORD},
 };
 use skep_proto::skep::{DeploymentRequest, StackFile};
@@ -23,7 +23,8 @@ fn site(name: &str, user: Option<&str>) -> DeploymentRequest {
 /// The first user of the stack's only service.
 fn user(world: &World) -> Option<String> {
     let (_, spec) = world.specs().pop_first().unwrap();
-    let users = skep_objects::htpasswd::stored_users(&world.store.view(), password_secret(&spec)?);
+    let users =
+        skep_objects::https::htpasswd::stored_users(&world.store.view(), password_secret(&spec)?);
     users.unwrap()[0].split(':').next().map(str::to_owned)
 }
 

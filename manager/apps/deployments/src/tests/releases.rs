@@ -1,7 +1,10 @@
 //! Which release a service has after stops, partial deployments and restarts of its dependencies.
 
 use skep_deployer::{content::name, history::History, references::container};
-use skep_objects::{autoscale::replicas, containers::is_running, update_phase::UpdatePhase};
+use skep_objects::{
+    service::{autoscale::replicas, update_phase::UpdatePhase},
+    task::containers::is_running,
+};
 use skep_proto::{
     skep::{DependencyCondition, DeploymentRequest, StopServiceRequest},
     swarmkit::{

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_deployer::{names::IMAGE_LABEL, references::container, steps::NOT_IN_ROLLBACKS};
 use skep_objects::{
     labels::STICKY,
-    one_off::{self, Purpose},
+    service::one_off::{self, Purpose},
     task::is_on_worker,
     volumes::service_name,
 };

@@ -1,4 +1,4 @@
-use skep_objects::readiness::{self, awaited_port};
+use skep_objects::service::readiness::{self, awaited_port};
 use skep_proto::{
     leaving::LEAVING_LABEL,
     swarmkit::{ContainerSpec, Service, Task, TaskState, service_spec::Mode},

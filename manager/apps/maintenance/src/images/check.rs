@@ -8,7 +8,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use skep_control::control::errors::ControlError;
-use skep_objects::{labels, names, node::machines, swarm_images::platform_names};
+use skep_objects::{images::swarm_images::platform_names, labels, names, node::machines};
 use skep_proto::{
     skep::{FailedCheck, NewImage},
     swarmkit::Service,

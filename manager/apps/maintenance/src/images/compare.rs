@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use skep_docker_json::image::ImageReference;
-use skep_objects::auto_update::{DataFormat, FormatRisk, has_data, other_debian_clause};
+use skep_objects::images::auto_update::{DataFormat, FormatRisk, has_data, other_debian_clause};
 use skep_proto::{skep::NewImage, swarmkit::Service};
 use skep_records::image_updates::previous_digest;
 use skep_registry::ImageDetails;

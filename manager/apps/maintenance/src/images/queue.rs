@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_control::control::errors::ControlError;
 use skep_objects::{
-    auto_update::has_data,
+    images::auto_update::has_data,
     labels::{self, PRE_START_DONE},
     names,
 };

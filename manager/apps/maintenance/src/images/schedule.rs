@@ -9,7 +9,7 @@ use std::{
 
 use skep_cron::Window;
 use skep_objects::{
-    auto_update::has_checks,
+    images::auto_update::has_checks,
     labels::{self, AUTO_UPDATE},
 };
 use skep_proto::{

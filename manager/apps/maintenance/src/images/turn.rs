@@ -1,7 +1,7 @@
 //! When an update may begin, and which other services it watches. Pure.
 
 use skep_deployer::history::is_unfinished;
-use skep_objects::{https::is_proxy, labels, warnings::MAY_LOSE_DATA};
+use skep_objects::{https::is_proxy, labels, service::warnings::MAY_LOSE_DATA};
 use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{
     skep::{

@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use skep_objects::{
-    containers::tasks_of,
     names,
-    service::replacement_time,
-    task::{created_at, is_alive, is_on_lost_node, status_error},
-    task_end::{has_crashed, status_time, was_interrupted},
+    service::{
+        replacement_time,
+        update_phase::{UpdatePhase, last_error},
+    },
+    task::{
+        containers::tasks_of,
+        created_at, is_alive, is_on_lost_node, status_error,
+        task_end::{has_crashed, status_time, was_interrupted},
+    },
     time::unix_seconds,
-    update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
     skep::{

@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 use skep_deployer::history::is_unfinished;
 use skep_objects::{
     cluster,
-    containers::reporter,
     names::{self, hostname},
     node::{is_drained, machines},
-    service::is_job,
-    task::is_of_job,
-    update_phase::UpdatePhase,
+    service::{is_job, update_phase::UpdatePhase},
+    task::{containers::reporter, is_of_job},
 };
 use skep_proto::{
     moves::Drain,

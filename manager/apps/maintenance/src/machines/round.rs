@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use skep_control::control::errors::ControlError;
-use skep_objects::containers::reporter;
+use skep_objects::task::containers::reporter;
 use skep_proto::{
     skep::{
         EmptyMachineRequest, MachineCommand, RebootRound, RebootedMachine, reboot_round::Phase,

@@ -3,7 +3,8 @@
 use skep_control::control::{errors::ControlError, wanted};
 use skep_cron::Window;
 use skep_objects::{
-    auto_update::REBOOT_WINDOW_LABEL, containers::reporter, names::hostname, node::machines,
+    images::auto_update::REBOOT_WINDOW_LABEL, names::hostname, node::machines,
+    task::containers::reporter,
 };
 use skep_proto::{
     pairing,

@@ -10,14 +10,14 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use skep_control::control::{errors::ControlError, wanted};
 use skep_objects::{
-    constraint::Constraints,
-    cron::as_job,
     names::hostname,
-    node::{is_drained, is_lost, machines},
-    service::{is_global, is_job},
+    node::{constraint::Constraints, is_drained, is_lost, machines},
+    service::{cron::as_job, is_global, is_job},
     settings::ServiceSettings,
-    stop_time::{ENGINE_DEFAULT, StopTime},
-    task::{is_alive, is_on_worker},
+    task::{
+        is_alive, is_on_worker,
+        stop_time::{ENGINE_DEFAULT, StopTime},
+    },
 };
 use skep_placement::{stays_on_node, update_task, waits_for_node};
 use skep_proto::{

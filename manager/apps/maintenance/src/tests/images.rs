@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_control::origin::Author;
-use skep_objects::{containers::is_running, task_end};
+use skep_objects::task::{containers::is_running, task_end};
 use skep_proto::{
     skep::image_update::Phase,
     swarmkit::{Cluster, Task, TaskState},

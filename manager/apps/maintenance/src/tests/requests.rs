@@ -1,7 +1,7 @@
 //! Which updates a request queues.
 
 use skep_control::origin::Author;
-use skep_objects::auto_update::WRITTEN_IMAGE_LABEL;
+use skep_objects::images::auto_update::WRITTEN_IMAGE_LABEL;
 
 use super::{images::*, *};
 

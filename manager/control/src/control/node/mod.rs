@@ -5,8 +5,7 @@ mod remove;
 
 use std::collections::{BTreeMap, HashMap};
 
-use skep_objects::cluster_volumes::check_manager;
-use skep_objects::node::desired_role;
+use skep_objects::{node::desired_role, volumes::cluster_volumes::check_manager};
 use skep_proto::{
     moves::{DRAIN_LABEL, Drain},
     pairing,
@@ -170,7 +169,7 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
     {
         return Err(ControlError::Precondition(format!(
             "only this manager has the image {}; try again when 'skep image ls' shows another copy",
-            skep_objects::swarm_images::shown(&image)
+            skep_objects::images::swarm_images::shown(&image)
         )));
     }
 

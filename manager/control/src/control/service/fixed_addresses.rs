@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use skep_objects::{
-    fixed_addresses::{self, check_in_subnet, parse},
     names,
+    network::fixed_addresses::{self, check_in_subnet, parse},
     node::stock_manager,
     task::{has_ended, is_attachment},
     volumes::spec_name,

@@ -1,10 +1,10 @@
 //! The label with the fields that need a holder.
 
 use skep_objects::{
-    autoscale::replicas,
-    holder::{Fields, LABEL, owner_of},
     names,
     node::stock_manager,
+    service::autoscale::replicas,
+    task::holder::{Fields, LABEL, owner_of},
     volumes::spec_name,
 };
 use skep_proto::swarmkit::{Service, ServiceSpec};

@@ -1,7 +1,7 @@
 //! A host name, or a path of it, belongs to one stack. Within it, a deployment may move the name to
 //! another service.
 
-use skep_objects::{https_route::claims, labels};
+use skep_objects::{https::https_route::claims, labels};
 use skep_proto::swarmkit::{Service, ServiceSpec};
 use skep_records::https::is_of_dashboard;
 use skep_store::{By, Tables};

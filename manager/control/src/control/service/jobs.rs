@@ -2,9 +2,11 @@
 
 use skep_cron::Policy;
 use skep_objects::{
-    cron::{is_scheduled, set_cronjob_status},
     labels,
-    service::is_job,
+    service::{
+        cron::{is_scheduled, set_cronjob_status},
+        is_job,
+    },
 };
 use skep_proto::{
     prost_types::Timestamp,

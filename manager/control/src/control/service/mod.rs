@@ -138,10 +138,10 @@ pub fn new_service(
 ) -> Result<Service, ControlError> {
     nameservers::check_new(None, spec)?;
     holders::check_new(tables, None, spec)?;
-    let mut spec = skep_objects::spec_change::first_spec(spec);
+    let mut spec = skep_objects::service::spec_change::first_spec(spec);
     join_proxy(tables, &mut spec)?;
     pin_image(tables, None, &mut spec)?;
-    skep_objects::autoscale::keep_replicas(&mut spec, None);
+    skep_objects::service::autoscale::keep_replicas(&mut spec, None);
     let mut service = Service {
         id,
         spec: Some(spec),
@@ -191,7 +191,7 @@ pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), Cont
     references::exist(tables, spec)?;
     host_names::free(tables, spec)?;
     fixed_addresses::check_new(tables, spec)?;
-    skep_objects::project_networks::check(tables, spec)
+    skep_objects::https::project_networks::check(tables, spec)
         .and_then(|()| skep_access::name_conflicts::check_proxy_network(tables, &[spec]))
         .map_err(|why| ControlError::argument(why.to_string()))?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use skep_objects::ports;
+use skep_objects::network::ports;
 use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
 use skep_store::{Object, Tables};
 

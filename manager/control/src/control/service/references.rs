@@ -1,7 +1,11 @@
 //! Checks that the objects that a service refers to exist when it is written.
 
 use prost::Message;
-use skep_objects::{htpasswd, https_route::password_secret, network::is_ingress, quote::shown};
+use skep_objects::{
+    https::{htpasswd, https_route::password_secret},
+    network::is_ingress,
+    quote::shown,
+};
 use skep_proto::swarmkit::{
     Config, Network, Secret, ServiceSpec, privileges::credential_spec::Source,
 };

@@ -4,12 +4,12 @@ use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
 use skep_objects::{
-    fixed_addresses,
     labels::PREPARE_FIRST,
-    service::{is_global, is_job, is_job_spec},
+    network::fixed_addresses,
+    service::{
+        is_global, is_job, is_job_spec, spec_change::stored_spec, update_phase::UpdatePhase,
+    },
     settings::ServiceSettings,
-    spec_change::stored_spec,
-    update_phase::UpdatePhase,
 };
 use skep_orchestrator::{
     canary::{self, BeginError},
@@ -25,7 +25,6 @@ use skep_proto::{
         update_service_request::Rollback, update_status::UpdateState,
     },
 };
-
 use skep_store::{Tables, Tx};
 
 use super::super::{ControlService, at_version, errors::ControlError, validate, wanted};
@@ -128,7 +127,7 @@ pub fn next_service(
 /// Returns whether the site was off the proxy's networks before, and the update changes only what
 /// restarts no task, such as the number of replicas. A repeated deployment changes nothing.
 fn is_unrelated_to_site(tables: &Tables, current: &ServiceSpec, next: &ServiceSpec) -> bool {
-    skep_objects::project_networks::lacks_network(tables, current)
+    skep_objects::https::project_networks::lacks_network(tables, current)
         && next.task == current.task
         && next != current
 }

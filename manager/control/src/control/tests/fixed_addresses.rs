@@ -1,6 +1,6 @@
 //! Services with fixed addresses.
 
-use skep_objects::fixed_addresses;
+use skep_objects::network::fixed_addresses;
 use skep_proto::swarmkit::{
     CreateServiceRequest, Endpoint, GlobalService, IpamConfig, IpamOptions, Network,
     NetworkAttachment, NetworkAttachmentConfig, NetworkSpec, Node, Task, UpdateConfig,

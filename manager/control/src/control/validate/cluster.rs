@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use skep_objects::{
-    auto_update::CHECKS_LABEL,
     cluster::{
         NAME, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
     },
-    encryption,
-    image_cleanup::{self, ImageCleanup},
+    images::{
+        auto_update::CHECKS_LABEL,
+        image_cleanup::{self, ImageCleanup},
+        swarm_images::{QUOTA_LABEL, parse_quota},
+    },
     labels::boolean,
+    network::encryption,
     quote::shown,
-    swarm_images::{QUOTA_LABEL, parse_quota},
 };
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,

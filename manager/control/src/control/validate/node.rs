@@ -1,7 +1,7 @@
 //! Nodes: what an operator may ask of one.
 
 use skep_cron::Window;
-use skep_objects::auto_update::REBOOT_WINDOW_LABEL;
+use skep_objects::images::auto_update::REBOOT_WINDOW_LABEL;
 use skep_proto::swarmkit::{
     NodeRole, NodeSpec,
     node_spec::{Availability, Membership},

@@ -1,6 +1,6 @@
 //! Secrets and configs: data under a name.
 
-use skep_objects::plugins::SECRET_BYTES;
+use skep_objects::node::plugins::SECRET_BYTES;
 use skep_proto::swarmkit::{ConfigSpec, SecretSpec};
 
 use super::{

@@ -1,7 +1,9 @@
 //! Services.
 
 use skep_cron::{Schedule, Window};
-use skep_objects::{fixed_addresses, labels, service::SPEC_BYTES_MAX, settings::ServiceSettings};
+use skep_objects::{
+    labels, network::fixed_addresses, service::SPEC_BYTES_MAX, settings::ServiceSettings,
+};
 use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
 use super::{

@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use skep_objects::{
-    data_names, host_names,
-    host_paths::{self, is_of_system},
-    one_off::fill_templates,
+    backups::data_names,
     quote::bare,
-    service::is_being_updated,
-    volumes::{mounts_any, name as volume_name},
+    service::{is_being_updated, one_off::fill_templates},
+    task::host_names,
+    volumes::{
+        host_paths::{self, is_of_system},
+        mounts_any, name as volume_name,
+    },
 };
 use skep_proto::{
     skep::{

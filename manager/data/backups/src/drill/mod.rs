@@ -8,7 +8,7 @@
 
 pub mod container;
 
-use skep_objects::{containers::service, quote::bare};
+use skep_objects::{quote::bare, task::containers::service};
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, Drill, DrillOptions, ResticCommand,
     StartDrillsRequest,

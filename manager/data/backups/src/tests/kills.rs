@@ -1,6 +1,6 @@
 //! A backup that had to kill a task has failed, and the clock does not repeat it.
 
-use skep_objects::containers;
+use skep_objects::task::containers;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests which references keep a record or a file from being removed.
 
-use skep_objects::swarm_images::HOST;
+use skep_objects::images::swarm_images::HOST;
 use skep_proto::{
     skep::{Deployment, DeploymentPart, ServiceRevision, SwarmImage, SwarmImageRequest},
     swarmkit::{Service, Task},

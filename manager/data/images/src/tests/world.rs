@@ -9,7 +9,7 @@ use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
-use skep_objects::swarm_images::{QUOTA_LABEL, pinned};
+use skep_objects::images::swarm_images::{QUOTA_LABEL, pinned};
 use skep_oci::{digest, piece};
 use skep_proto::{
     skep::{

@@ -4,10 +4,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
-    containers::tasks_of,
     labels,
     settings::ServiceSettings,
-    task::{id, is_alive, is_on_worker},
+    task::{containers::tasks_of, id, is_alive, is_on_worker},
     volumes::of_task,
 };
 use skep_placement::{

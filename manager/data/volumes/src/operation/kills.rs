@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
-    containers::{service, tasks_of},
-    stop_time::kill_error,
-    task::label,
+    task::{
+        containers::{service, tasks_of},
+        label,
+        stop_time::kill_error,
+    },
     volumes::{STOP_LABEL, service_name},
 };
 use skep_placement::pinned_data::restores;

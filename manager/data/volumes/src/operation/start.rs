@@ -4,10 +4,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
-    containers::{is_running, service, tasks_of},
-    data_names::is_volume,
+    backups::data_names::is_volume,
     names,
-    task::{ended_by_itself, id, is_of_job, is_wanted, state, status_error},
+    task::{
+        containers::{is_running, service, tasks_of},
+        ended_by_itself, id, is_of_job, is_wanted, state, status_error,
+    },
     volumes::{mounts_any, must_stop, of_task},
 };
 use skep_placement::{pinned_data::is_wrong, pins};

@@ -1,8 +1,8 @@
 //! The writes of an operation. Each changes its phase, its locks and its pins together.
 
 use skep_objects::{
-    cron::is_suspended,
-    data_names::is_volume,
+    backups::data_names::is_volume,
+    service::cron::is_suspended,
     task::{id, is_alive, is_of_job, is_on_worker},
     volumes::{STOP_LABEL, mounts_any, service_name},
 };

@@ -3,13 +3,11 @@
 use std::{collections::BTreeSet, time::UNIX_EPOCH};
 
 use skep_objects::{
-    cron::is_scheduled,
-    data_names::is_volume,
+    backups::data_names::is_volume,
     node::machines,
     quote::bare,
-    service::{is_being_updated, is_global, is_job},
+    service::{cron::is_scheduled, is_being_updated, is_global, is_job, update_phase::UpdatePhase},
     task::id,
-    update_phase::UpdatePhase,
     volumes::{binds, other_data},
 };
 use skep_placement::{copies, existing::nodes_in_use, keeps_its_nodes, pins};
@@ -82,7 +80,7 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
     let mut users = find(tables, &operation.volumes, &operation.node_id);
     users.retain(|user| user.service.id != operation.job_id);
     for user in users.iter().filter(|user| user.is_active()) {
-        if skep_objects::one_off::purpose_of_task(&user.task).is_some() {
+        if skep_objects::service::one_off::purpose_of_task(&user.task).is_some() {
             let name = user.name();
             return Err(VolumeError::Interrupted(format!(
                 "{name} is running, and would not start again; wait for it, or stop it with 'skep service rm {name}'"
@@ -121,7 +119,7 @@ pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>
 /// has no pin that would bring it back.
 fn check_returns_to_path(tables: &Tables, user: &User, operation: &VolumeOperation) -> Result<()> {
     let is_stopped_for = |path: &str| {
-        operation.volumes.iter().any(|name| skep_objects::data_names::contains(name, path))
+        operation.volumes.iter().any(|name| skep_objects::backups::data_names::contains(name, path))
     };
     let written = binds(&user.task).find(|bind| bind.is_written && is_stopped_for(bind.path));
     let may_leave = || {

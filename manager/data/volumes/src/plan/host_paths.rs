@@ -1,6 +1,6 @@
 //! Asks whether the target of a move has the host paths that the moving tasks read.
 
-use skep_objects::{data_names, host_paths, quote::bare};
+use skep_objects::{backups::data_names, quote::bare, volumes::host_paths};
 use skep_placement::paths::rules::Answer;
 use skep_proto::{
     skep::{VolumeOperation, found_paths::State},

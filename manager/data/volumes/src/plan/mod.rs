@@ -7,7 +7,7 @@ mod moves;
 pub mod room;
 
 use skep_diagnosis::finding::shortened;
-use skep_objects::data_names::is_volume;
+use skep_objects::backups::data_names::is_volume;
 use skep_placement::{existing::nodes_in_use, pins, update_waiting_tasks};
 use skep_proto::skep::{
     ImportVolumeRequest, SnapshotVolumeRequest, VolumeOperation, VolumeOperations,

@@ -84,7 +84,8 @@ impl Volumes {
         let (view, samples) = (self.store.view(), self.reports.samples());
         let users = users::of_volumes(&view, &operation.volumes, &operation.node_id);
         let specs = users.iter().filter_map(|user| user.service.spec.as_ref()?.task.as_deref());
-        let constraints = Vec::from_iter(specs.map(skep_objects::constraint::Constraints::of));
+        let constraints =
+            Vec::from_iter(specs.map(skep_objects::node::constraint::Constraints::of));
         let incoming = |node: &Node| {
             Vec::from_iter(planned.iter().filter(|other| other.to_node_id == node.id))
         };

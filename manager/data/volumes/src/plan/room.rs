@@ -43,7 +43,7 @@ fn check_volume(
 ) -> Result<()> {
     let VolumeOperation { hostname, to_hostname, .. } = operation;
     if !source.exists && operation.kind() != Kind::Import {
-        if let Some(path) = skep_objects::data_names::path(name) {
+        if let Some(path) = skep_objects::backups::data_names::path(name) {
             let path = path.display();
             return refuse(format!("node {hostname} lacks the host path {path}; mount its disk"));
         }

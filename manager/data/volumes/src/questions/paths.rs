@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use skep_objects::{data_group::DataGroup, names, quote::bare};
+use skep_objects::{names, quote::bare, volumes::data_group::DataGroup};
 use skep_placement::{
     WaitKind,
     paths::{

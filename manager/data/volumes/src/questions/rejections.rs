@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use skep_objects::host_paths::lacked_path;
+use skep_objects::volumes::host_paths::lacked_path;
 use skep_placement::Question;
 use skep_proto::swarmkit::Task;
 use tokio::time::Instant;

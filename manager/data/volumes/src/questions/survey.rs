@@ -8,7 +8,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
-use skep_objects::{host_paths::HostPath, names::hostname, node::is_lost};
+use skep_objects::{names::hostname, node::is_lost, volumes::host_paths::HostPath};
 use skep_placement::paths::rules::{Answer, Host};
 use skep_proto::{
     skep::{FoundPaths, VolumeCommand, volume_command::Action},

@@ -10,8 +10,7 @@ use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_control::control::service as services;
 use skep_objects::{
-    containers::is_running,
-    task::is_alive,
+    task::{containers::is_running, is_alive},
     volumes::{mounts, of_task, service_name},
 };
 use skep_records::volumes::operations;

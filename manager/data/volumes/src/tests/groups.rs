@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::data_group::outline;
+use skep_objects::volumes::data_group::outline;
 use skep_placement::{Members, release};
 use skep_records::save;
 

@@ -139,7 +139,7 @@ async fn an_undone_move_leaves_a_sticky_service_with_one_pin() {
 
         // A replacement that was made for the target, and is assigned after the undo.
         let (view, waiting) = (swarm.store.view(), Task { node_id: String::new(), ..new });
-        let service = skep_objects::containers::service(&view, "db").unwrap();
+        let service = skep_objects::task::containers::service(&view, "db").unwrap();
         assert_eq!(locate(&view, Subject::Task(service, &waiting)), Ok("node1".parse().ok()));
     }
 }

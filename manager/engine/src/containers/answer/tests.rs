@@ -1,6 +1,6 @@
 //! Calls to an engine that runs the task `web`, and the task `vpn` in a holder.
 
-use skep_objects::holder::RUN_MOUNT;
+use skep_objects::task::holder::RUN_MOUNT;
 use skep_proto::{codec::SmallBufferCodec, skep::ContainerFrame};
 use tokio::sync::watch;
 use tonic::{Code, Streaming};

@@ -29,7 +29,7 @@ impl Volumes {
         let details = details(command)?;
         let (restic, id) = (self.restic(details), &details.snapshot_id);
         let transfer = self.transfers.lock().begin_again(&command.name, command.transfer_id);
-        if let Some(path) = skep_objects::data_names::path(&command.name) {
+        if let Some(path) = skep_objects::backups::data_names::path(&command.name) {
             return self.fetch_path(&restic, details, path, &transfer, progress).await;
         }
         let path = self.create_temporary(&command.name, &transfer).await?;

@@ -21,7 +21,7 @@ use prost::Message as _;
 use skep_client::containers::FrameSender;
 use skep_folder_copy::is_full;
 use skep_node::node::NodeFiles;
-use skep_objects::data_names;
+use skep_objects::backups::data_names;
 use skep_proto::skep::{ResticCommand, ResticProgress, VolumeCommand};
 use skep_restic::{Progress, Restic, ResticError};
 use tokio::time::sleep;

@@ -164,7 +164,7 @@ impl Volumes {
             for container in self.docker.containers(&part.name).await? {
                 let mut mounts = container.mounts.iter().flatten();
                 // For a host path, the list has only writers.
-                let writes = !skep_objects::data_names::is_volume(&part.name)
+                let writes = !skep_objects::backups::data_names::is_volume(&part.name)
                     || mounts.any(|mount| mount.is_writable && mount.name == part.name);
                 if !writes
                     || !container.is_running()

@@ -91,7 +91,7 @@ impl Volumes {
 /// Checks that a volume has the data mark that the command expects. A host path has no mark, and
 /// always passes.
 async fn check_mark(folder: &Path, command: &VolumeCommand) -> Done {
-    if skep_objects::data_names::path(&command.name).is_some() {
+    if skep_objects::backups::data_names::path(&command.name).is_some() {
         return Ok(());
     }
     let folder = folder.to_owned();

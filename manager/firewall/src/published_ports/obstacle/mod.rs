@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::subnets::is_bridge_of_engine;
+use skep_objects::network::subnets::is_bridge_of_engine;
 use skep_proto::skep::{PortObstacle, port_obstacle::Cause};
 
 use super::{

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_diagnosis::{Action, ActionKind, Finding, Id, Risk, title};
 use skep_input::duration::duration_text;
-use skep_objects::containers::service;
+use skep_objects::task::containers::service;
 use skep_proto::skep::{BackupFailure, BackupStatus, backup_status::Verdict};
 use skep_store::Tables;
 

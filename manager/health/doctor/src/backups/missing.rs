@@ -5,8 +5,8 @@ use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_docker_json::words::capitalized;
 use skep_objects::{
     backups::{BackupPolicy, Unsaved},
-    containers::service,
     names::service as service_name,
+    task::containers::service,
 };
 use skep_proto::{
     skep::{

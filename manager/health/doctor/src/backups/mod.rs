@@ -16,10 +16,12 @@ use skep_diagnosis::{
 };
 use skep_input::{duration::duration_text, quantities::memory_text};
 use skep_objects::{
-    backup_verdict::{is_shrunk, judge},
-    backups::BackupPolicy,
-    containers::service,
+    backups::{
+        BackupPolicy,
+        backup_verdict::{is_shrunk, judge},
+    },
     names,
+    task::containers::service,
 };
 use skep_proto::{
     pairing::has_managers_state,

@@ -8,12 +8,13 @@ use skep_diagnosis::{
 };
 use skep_notify::Check;
 use skep_objects::{
-    containers::{container_id, is_running, service, tasks_of},
     labels, names,
-    service::is_job,
-    task::{created_at, is_on_lost_node},
-    task_end::{has_crashed, has_exited, run_time, status_time},
-    update_phase::UpdatePhase,
+    service::{is_job, update_phase::UpdatePhase},
+    task::{
+        containers::{container_id, is_running, service, tasks_of},
+        created_at, is_on_lost_node,
+        task_end::{has_crashed, has_exited, run_time, status_time},
+    },
 };
 use skep_proto::{
     skep::{

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use skep_diagnosis::{Finding, Id, ObjectKind};
 use skep_notify::IMAGE_UPDATED;
-use skep_objects::{containers::reporter, labels};
+use skep_objects::{labels, task::containers::reporter};
 use skep_proto::{
     skep::{ImageUpdate, MachineStop, NotificationItem as Item, image_update::Phase},
     swarmkit::{Node, Service},

@@ -14,7 +14,7 @@ use std::{
 use skep_control::control::service_status;
 use skep_diagnosis::{Finding, Id, ObjectKind, finding::shortened};
 use skep_notify::Check;
-use skep_objects::{containers::tasks_of, node::is_paired_daemon, volumes::mounts_any};
+use skep_objects::{node::is_paired_daemon, task::containers::tasks_of, volumes::mounts_any};
 use skep_proto::{
     pairing::partner_id,
     skep::{NotificationItem as Item, NotificationPart as Part},

@@ -7,13 +7,15 @@ use skep_control::control::service_status;
 use skep_diagnosis::finding::shortened;
 use skep_notify::{END_DELAY, PAST_OUTAGE_MIN, SERVICE_WAS_DOWN, SWARM_WAS_DOWN, period};
 use skep_objects::{
-    containers::{is_running, tasks_of},
     names,
     node::machines,
     service::is_job,
-    slot_failures::failure_times,
-    task::{created_at, ended_by_itself, has_ended, is_alive, is_on_lost_node},
-    task_end::{elapsed, has_finished, run_time, status_time, was_interrupted},
+    task::{
+        containers::{is_running, tasks_of},
+        created_at, ended_by_itself, has_ended, is_alive, is_on_lost_node,
+        slot_failures::failure_times,
+        task_end::{elapsed, has_finished, run_time, status_time, was_interrupted},
+    },
 };
 use skep_proto::{
     skep::{LeaderGap, NotificationItem as Item},

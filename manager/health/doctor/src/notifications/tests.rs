@@ -237,7 +237,7 @@ async fn a_service_counts_as_restarted_until_a_task_has_run_for_a_while() {
         let mut task = started(seconds);
         let crashed = ended(DAY, seconds + 5, TaskState::Failed);
         let now = UNIX_EPOCH + Duration::from_secs((NOW - seconds) as u64);
-        skep_objects::slot_failures::inherit(&mut task, &crashed, now);
+        skep_objects::task::slot_failures::inherit(&mut task, &crashed, now);
         let swarm = Swarm::new(service("web", 1), vec![crashed, task]).await;
         assert_eq!(swarm.check().restarted_services.len(), count, "{seconds}");
     }

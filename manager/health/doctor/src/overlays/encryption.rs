@@ -3,8 +3,8 @@
 use skep_diagnosis::{Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
     names,
+    network::overlay::{self, Overlay},
     node::machines,
-    overlay::{self, Overlay},
 };
 use skep_proto::swarmkit::Node;
 

@@ -13,9 +13,11 @@ use skep_diagnosis::{Action, Finding, Id, Object, Risk, Severity, finding::short
 use skep_objects::{
     cluster::DEFAULT_DATA_PATH_PORT,
     names,
-    network::is_ingress,
+    network::{
+        is_ingress,
+        overlay::{self, MTU_OPTION, Overlay},
+    },
     node::{GOSSIP_PORT, engine_release, machines},
-    overlay::{self, MTU_OPTION, Overlay},
 };
 use skep_proto::{
     skep::{OverlayFailure, overlay_failure::Kind},

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_diagnosis::{Action, Finding, Id, Risk, Severity, finding::shortened, title};
 use skep_objects::{
-    containers::{is_running, tasks_of},
     https::is_proxy,
     names,
     node::machines,
     service::is_ingress_port,
+    task::containers::{is_running, tasks_of},
 };
 use skep_proto::{
     skep::{PortObstacle, port_obstacle::Cause},

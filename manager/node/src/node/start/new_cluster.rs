@@ -58,7 +58,8 @@ impl NodeStarter<'_> {
                 0 => DEFAULT_DATA_PATH_PORT,
                 port => port,
             },
-            encrypts_networks: data_path_ip.is_some_and(skep_objects::encryption::is_public),
+            encrypts_networks: data_path_ip
+                .is_some_and(skep_objects::network::encryption::is_public),
             machine,
             node_cert_expiry: options.node_cert_expiry,
             heartbeat_period: options.heartbeat_period,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use skep_objects::{
-    image_cleanup::{ImageCleanup, used_percent},
+    images::image_cleanup::{ImageCleanup, used_percent},
     names,
     node::is_paired_daemon,
 };

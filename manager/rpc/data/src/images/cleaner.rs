@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::containers::reporter;
+use skep_objects::task::containers::reporter;
 use skep_proto::{
     skep::{DiskSpace, ImageCommand, NodeImage, NodeImages, PruneImagesResponse},
     swarmkit::Node,

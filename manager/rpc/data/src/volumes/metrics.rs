@@ -5,7 +5,7 @@ use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
-use skep_objects::backup_verdict::judge;
+use skep_objects::backups::backup_verdict::judge;
 use skep_proto::skep::{backup_run::Kind, backup_status::Verdict};
 use skep_records::backups;
 use skep_resource_usage::Samples;

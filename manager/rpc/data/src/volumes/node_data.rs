@@ -2,14 +2,15 @@
 //! local volumes are covered by the list of volumes.
 
 use skep_objects::{
-    containers::{service, tasks_of},
     names,
     node::machines,
     quote::bare,
     service::is_global,
-    sticky::is_sticky,
-    task::{is_alive, is_on_worker},
-    volumes::other_data,
+    task::{
+        containers::{service, tasks_of},
+        is_alive, is_on_worker,
+    },
+    volumes::{other_data, sticky::is_sticky},
 };
 use skep_placement::sticky_slots;
 use skep_proto::{

@@ -15,7 +15,7 @@ use futures::{
 };
 use parking_lot::Mutex;
 use skep_api::Caller;
-use skep_objects::clones::{self, Machine};
+use skep_objects::node::clones::{self, Machine};
 use skep_proto::{
     skep::{
         ContainerFrame, NodeCommand, NodeReport, RunningTasks, container_frame::Kind,

@@ -4,10 +4,12 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use skep_objects::{
-    compose_containers,
-    containers::{self, container_id, is_running, reporter},
     names,
-    one_off::{Purpose, purpose_of_task},
+    service::{
+        compose_containers,
+        one_off::{Purpose, purpose_of_task},
+    },
+    task::containers::{self, container_id, is_running, reporter},
 };
 use skep_proto::{
     containers::Method,

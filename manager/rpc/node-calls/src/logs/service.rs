@@ -147,7 +147,7 @@ impl log_broker_server::LogBroker for LogBroker {
         let (node, ip) = calling_node(&request)?;
         let term = self.term().await?;
         // A clone's engine has a short session, in which it must not replace the original here.
-        if skep_objects::clones::is_clone_at(&term.store.view(), node.as_str(), &ip) {
+        if skep_objects::node::clones::is_clone_at(&term.store.view(), node.as_str(), &ip) {
             return Ok(Response::new(stream::pending().boxed()));
         }
         let listener = term.listen(node);

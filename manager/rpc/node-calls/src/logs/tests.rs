@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use rand::SeedableRng as _;
 use skep_api::{Caller, caller::CallerKind};
 use skep_ca::Clock;
-use skep_objects::clones::{self, Machine};
+use skep_objects::node::clones::{self, Machine};
 use skep_proto::{
     log_notice,
     swarmkit::{

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use skep_objects::{
+use skep_objects::task::{
     containers::{container_id, reporter},
     holder::{self, EXTRA_STOP_TIME},
     stop_time::{self, KILL_TIMEOUT},

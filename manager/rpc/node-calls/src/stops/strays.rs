@@ -1,4 +1,4 @@
-//! Has the daemons stop [stray containers](skep_objects::strays): before the end of a task is
+//! Has the daemons stop [stray containers](skep_objects::task::strays): before the end of a task is
 //! stored, and whenever a node reports one.
 //!
 //! Only a leader asks for that, because nothing else can start a task in their place.
@@ -7,11 +7,13 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use skep_objects::{
-    containers::reporter,
     node::is_down_or_removed,
-    strays::{as_replaced, is_replaced, is_stray},
-    task::{has_ended, is_of_job, is_wanted},
-    task_end,
+    task::{
+        containers::reporter,
+        has_ended, is_of_job, is_wanted,
+        strays::{as_replaced, is_replaced, is_stray},
+        task_end,
+    },
 };
 use skep_proto::{
     skep::RunningTasks,

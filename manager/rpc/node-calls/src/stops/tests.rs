@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_dispatcher::Daemons as _;
-use skep_objects::{stop_time::ENGINE_DEFAULT, strays::is_replaced};
+use skep_objects::task::{stop_time::ENGINE_DEFAULT, strays::is_replaced};
 use skep_proto::{
     leaving::{DIRECT_STOP_LABEL, LEAVING_LABEL, has_direct_stop},
     skep::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_objects::containers::reporter;
+use skep_objects::task::containers::reporter;
 use skep_proto::skep::NodeCommand;
 use skep_resource_usage::Reports;
 use skep_store::{Event, Kind, Selector, Store};

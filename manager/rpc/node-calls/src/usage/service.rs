@@ -1,6 +1,6 @@
 //! The service. Any manager answers from the reports that it has received itself.
 
-use skep_objects::{containers, node::runs_tasks};
+use skep_objects::{node::runs_tasks, task::containers};
 use skep_proto::{
     pairing::{ENGINE_LABEL, label},
     skep::{

@@ -7,9 +7,9 @@ use std::{
 };
 
 use skep_objects::{
-    cluster_volumes::{self, status_on, users_on},
     names,
     task::{is_alive, is_on_worker},
+    volumes::cluster_volumes::{self, status_on, users_on},
 };
 use skep_orchestrator::MoveReport;
 use skep_proto::{

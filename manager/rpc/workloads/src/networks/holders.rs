@@ -4,7 +4,10 @@ use std::{collections::HashMap, net::IpAddr};
 
 use skep_allocator::{cache, engine_load_balancer_address};
 use skep_objects::{
-    fixed_addresses, names, network::is_ingress, service::spec_needs_ingress, task::is_alive,
+    names,
+    network::{fixed_addresses, is_ingress},
+    service::spec_needs_ingress,
+    task::is_alive,
 };
 use skep_proto::{
     skep::{AddressHolder, AddressHolderKind},

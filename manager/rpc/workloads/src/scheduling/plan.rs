@@ -5,8 +5,11 @@ use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::{
-    data_group::DataGroup, names, service::update_config, settings::ServiceSettings, successor,
-    task::state, task_source::TaskSource,
+    names,
+    service::update_config,
+    settings::ServiceSettings,
+    task::{state, successor, task_source::TaskSource},
+    volumes::data_group::DataGroup,
 };
 use skep_orchestrator::{
     PredictedSlot, SlotChange, predict, sticky,

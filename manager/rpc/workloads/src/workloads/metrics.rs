@@ -7,7 +7,10 @@ use prometheus_client::{
     registry::Registry,
 };
 use skep_control::control::service_status;
-use skep_objects::{cron::is_scheduled, names, service::is_job};
+use skep_objects::{
+    names,
+    service::{cron::is_scheduled, is_job},
+};
 use skep_orchestrator::canary::CanaryUpdate;
 use skep_placement::waits_for_node;
 use skep_proto::{

@@ -7,14 +7,16 @@ use skep_cron::Policy;
 use skep_diagnosis::finding::{counted, shortened};
 use skep_input::duration::duration_text;
 use skep_objects::{
-    autoscale::{self, AutoscalePolicy},
-    cluster, data_names, labels, names,
+    backups::data_names,
+    cluster, labels, names,
     node::is_lost,
+    service::{
+        autoscale::{self, AutoscalePolicy},
+        warnings,
+    },
     settings::ServiceSettings,
-    sticky::is_sticky,
     time::unix_seconds,
-    volumes::of_task,
-    warnings,
+    volumes::{of_task, sticky::is_sticky},
 };
 use skep_orchestrator::canary::CanaryUpdate;
 use skep_placement::{
@@ -195,7 +197,7 @@ pub const NODE_IS_DOWN_HINT: &str =
 /// `None` for any other task.
 pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     // The old task still runs on that node, so the new spec is the obstacle.
-    if skep_objects::successor::predecessor(task).is_some()
+    if skep_objects::task::successor::predecessor(task).is_some()
         || !waits_for_node(task)
         || waits_for_data(task)
     {

@@ -8,7 +8,9 @@ use skep_control::{
     origin::Author,
     query::QueryPool,
 };
-use skep_objects::{cron::is_scheduled, names, quote::bare, task::created_at, writers::Writers};
+use skep_objects::{
+    names, quote::bare, service::cron::is_scheduled, task::created_at, volumes::writers::Writers,
+};
 use skep_orchestrator::{
     canary::{self, CanaryUpdate},
     revisions,

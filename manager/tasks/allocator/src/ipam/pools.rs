@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use skep_objects::{
     cluster::{DEFAULT_ADDRESS_POOL, DEFAULT_SUBNET_SIZE},
-    subnets::{automatic_pools, chosen_pools, overlap},
+    network::subnets::{automatic_pools, chosen_pools, overlap},
 };
 use skep_proto::ids::NetworkId;
 

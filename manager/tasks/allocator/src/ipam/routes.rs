@@ -1,7 +1,7 @@
 //! The addresses that new subnets avoid, because machines of the swarm have routes to them.
 
 use ipnet::IpNet;
-use skep_objects::subnets::{is_within, overlap};
+use skep_objects::network::subnets::{is_within, overlap};
 
 use super::DefaultPools;
 

@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use skep_objects::{overlay::MTU_OPTION, subnets};
+use skep_objects::network::{overlay::MTU_OPTION, subnets};
 use skep_proto::{
     skep::machine_routes::Route,
     swarmkit::{Cluster, ClusterSpec},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use skep_objects::clones::{self, CLONES_MAX, Machine};
+use skep_objects::node::clones::{self, CLONES_MAX, Machine};
 use skep_proto::{ids::NodeId, swarmkit::Node};
 use skep_store::{StoreError, Tables};
 use tokio::{sync::Notify, time::sleep};

@@ -11,7 +11,7 @@ mod rules;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use dashmap::DashMap;
-use skep_objects::clones::{self, CLONES_MAX, Machine};
+use skep_objects::node::clones::{self, CLONES_MAX, Machine};
 use skep_proto::{
     ids::NodeId,
     pairing::{DAEMON_LABEL, ENGINE_LABEL, label},

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use skep_objects::clones::Machine;
+use skep_objects::node::clones::Machine;
 
 /// The facts about a machine's claim to a node identity, and about that node.
 pub struct Facts {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use skep_objects::clones;
+use skep_objects::node::clones;
 use skep_proto::{
     skep::{ResumeSessionRequest, sessions_server::Sessions as _},
     swarmkit::{

@@ -4,7 +4,9 @@ use skep_agent::{
     Assignments, Executor as _, Reporter,
     simulated::{Nobody, SimulatedNode, SimulatedNodeConfig, Timers, script},
 };
-use skep_objects::{readiness::AWAITS_PORT_LABEL, stop_time, swarm_images::HOST};
+use skep_objects::{
+    images::swarm_images::HOST, service::readiness::AWAITS_PORT_LABEL, task::stop_time,
+};
 use skep_proto::{
     leaving::LEAVING_LABEL,
     moves::{MOVE_LABEL, MOVED_LABEL},

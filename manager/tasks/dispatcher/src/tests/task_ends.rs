@@ -2,11 +2,7 @@
 
 use std::{sync::Arc, time::UNIX_EPOCH};
 
-use skep_objects::{
-    strays::is_replaced,
-    task::{has_ended, status_error},
-    task_end::was_interrupted,
-};
+use skep_objects::task::{has_ended, status_error, strays::is_replaced, task_end::was_interrupted};
 use skep_proto::{
     leaving::DIRECT_STOP_LABEL,
     pairing::{DAEMON_LABEL, labels_mut},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_objects::{settings::ServiceSettings, task::state, update_phase::UpdatePhase};
+use skep_objects::{service::update_phase::UpdatePhase, settings::ServiceSettings, task::state};
 use skep_proto::{
     prost_types::Timestamp,
     skep::Canary,

@@ -14,12 +14,11 @@ pub(crate) mod slots;
 use std::sync::Arc;
 
 use skep_objects::{
-    canary::CanaryPolicy,
-    cron::as_job,
-    service::{is_being_updated, is_global},
+    service::{
+        canary::CanaryPolicy, cron::as_job, is_being_updated, is_global, update_phase::UpdatePhase,
+    },
     settings::ServiceSettings,
-    task_source::TaskSource,
-    update_phase::UpdatePhase,
+    task::task_source::TaskSource,
 };
 use skep_proto::{
     canary::STEP_MESSAGE,

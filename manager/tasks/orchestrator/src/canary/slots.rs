@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use skep_objects::{
-    task::{created_at, ended_by_itself, is_alive, label, state},
-    task_source::TaskSource,
+use skep_objects::task::{
+    created_at, ended_by_itself, is_alive, label, state, task_source::TaskSource,
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
 use skep_records::ReadResult as _;

@@ -7,8 +7,7 @@ use std::{
 };
 
 use skep_objects::{
-    cron::as_job,
-    service::{is_global, is_job},
+    service::{cron::as_job, is_global, is_job},
     task::{is_alive, state},
 };
 use skep_placement::stays_on_node;

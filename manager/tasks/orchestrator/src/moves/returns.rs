@@ -8,7 +8,7 @@ use std::{
 };
 
 use skep_ca::Clock;
-use skep_objects::{autoscale::replicas, settings::ServiceSettings};
+use skep_objects::{service::autoscale::replicas, settings::ServiceSettings};
 use skep_proto::{
     ids::{NodeId, ServiceId},
     local_data::needs_local_data,

@@ -4,8 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use skep_objects::{
-    cron::as_job,
-    service::{is_global, is_job},
+    service::{cron::as_job, is_global, is_job},
     task::{ended_by_itself, is_alive, state},
 };
 use skep_placement::stays_on_node;

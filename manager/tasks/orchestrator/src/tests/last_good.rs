@@ -1,6 +1,9 @@
 //! Bad releases that are left alone, and reboots during good ones.
 
-use skep_objects::{labels, slot_failures::keeps_failing, task::has_ended};
+use skep_objects::{
+    labels,
+    task::{has_ended, slot_failures::keeps_failing},
+};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{

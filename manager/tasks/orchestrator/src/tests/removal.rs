@@ -1,6 +1,6 @@
 //! Services that go, and tasks that nobody needs any more.
 
-use skep_objects::task_source::TaskSource;
+use skep_objects::task::task_source::TaskSource;
 use skep_proto::swarmkit::{Task, TaskState};
 
 use super::world::{World, replicated, seconds};

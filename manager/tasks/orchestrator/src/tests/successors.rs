@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::{labels::PREPARE_FIRST, successor::has_never_run};
+use skep_objects::{labels::PREPARE_FIRST, task::successor::has_never_run};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{

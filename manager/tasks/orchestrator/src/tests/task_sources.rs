@@ -1,8 +1,8 @@
 //! A task is made from one spec, whose labels decide which Docker socket it gets.
 
 use skep_objects::{
-    api_role::is_limited,
     labels::{API_ROLE, CANARY},
+    service::api_role::is_limited,
 };
 use skep_proto::{
     ids::ServiceId,

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_objects::{
     service::is_global,
     settings::ServiceSettings,
-    successor::predecessor,
-    task::{has_ended, is_wanted, state},
-    task_source::TaskSource,
+    task::{has_ended, is_wanted, state, successor::predecessor, task_source::TaskSource},
 };
 use skep_proto::{
     ids::ServiceId,

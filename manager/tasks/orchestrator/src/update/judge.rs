@@ -9,11 +9,9 @@ use std::{
 
 use skep_input::duration::duration_text;
 use skep_objects::{
-    canary::Gate,
-    service::replacement_time,
+    service::{canary::Gate, replacement_time},
     settings::ServiceSettings,
-    task::{id, is_alive, is_on_lost_node, state},
-    task_end::has_exited,
+    task::{id, is_alive, is_on_lost_node, state, task_end::has_exited},
 };
 use skep_proto::{
     canary::WAITING_MESSAGE,

@@ -1,7 +1,7 @@
 //! Writes the state of an update into its service's status.
 //! The texts are SwarmKit's, which tools show.
 
-use skep_objects::{spec_change::stored_spec, update_phase::UpdatePhase};
+use skep_objects::service::{spec_change::stored_spec, update_phase::UpdatePhase};
 use skep_proto::{
     ids::{ServiceId, TaskId},
     prost_types::Timestamp,

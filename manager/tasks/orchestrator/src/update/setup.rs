@@ -5,9 +5,11 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    readiness::awaited_port,
-    task::{ended_by_itself, is_wanted},
-    task_end::{has_exited, run_time},
+    service::readiness::awaited_port,
+    task::{
+        ended_by_itself, is_wanted,
+        task_end::{has_exited, run_time},
+    },
 };
 use skep_proto::{
     moves::TaskMove,

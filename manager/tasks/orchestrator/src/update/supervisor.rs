@@ -4,8 +4,8 @@
 use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
 
 use skep_objects::{
-    canary::Gate,
     cluster::{self, PROMETHEUS_URL_LABEL},
+    service::canary::Gate,
     settings::ServiceSettings,
 };
 use skep_proto::{

@@ -4,11 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use skep_diagnosis::finding::counted;
 use skep_objects::{
-    autoscale::AutoscalePolicy,
     cluster::{self, PROMETHEUS_URL_LABEL},
-    containers::{is_running, tasks_of},
-    task::is_alive,
-    task_end::elapsed,
+    service::autoscale::AutoscalePolicy,
+    task::{
+        containers::{is_running, tasks_of},
+        is_alive,
+        task_end::elapsed,
+    },
 };
 use skep_orchestrator::{MetricQuery, QueryError};
 use skep_proto::swarmkit::{Node, Service, Task};

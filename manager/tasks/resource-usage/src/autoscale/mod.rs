@@ -13,7 +13,7 @@ use futures::{StreamExt as _, stream};
 use skep_ca::Clock;
 use skep_input::duration::duration_text;
 use skep_objects::{
-    autoscale::{AutoscalePolicy, keep_replicas, replicas},
+    service::autoscale::{AutoscalePolicy, keep_replicas, replicas},
     settings::ServiceSettings,
 };
 use skep_orchestrator::MetricQuery;

@@ -2,8 +2,7 @@
 
 use skep_objects::{
     service::is_being_updated,
-    successor::predecessor,
-    task::{self, created_at},
+    task::{self, created_at, successor::predecessor},
 };
 use skep_proto::{
     ids::{NodeId, TaskId},

@@ -12,7 +12,7 @@ use skep_proto::swarmkit::{Node, node_spec};
 pub use generic::{GenericPool, Shortage};
 pub use platform::platform_matches;
 pub use reservation::Reservation;
-pub use skep_objects::constraint::{
+pub use skep_objects::node::constraint::{
     Constraint, ConstraintError, Constraints, ENGINE_LABELS, NODE_LABELS, Operator, label,
 };
 

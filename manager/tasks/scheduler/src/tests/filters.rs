@@ -256,7 +256,7 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
             (node("n"), Vec::new(), task)
         }
         Filter::Holder => {
-            let labels = [(skep_objects::holder::LABEL.into(), "{}".into())].into();
+            let labels = [(skep_objects::task::holder::LABEL.into(), "{}".into())].into();
             let container = skep_proto::swarmkit::ContainerSpec { labels, ..Default::default() };
             let mut task = task;
             task.spec.get_or_insert_default().runtime =

@@ -1,6 +1,6 @@
 //! A successor may use the room of the task that it replaces.
 
-use skep_objects::successor::mark;
+use skep_objects::task::successor::mark;
 
 use super::*;
 

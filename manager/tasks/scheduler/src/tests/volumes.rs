@@ -1,6 +1,6 @@
 //! Cluster volumes.
 
-use skep_objects::successor;
+use skep_objects::task::successor;
 use skep_proto::swarmkit::{
     Topology, Volume, VolumePublishStatus,
     volume_access_mode::{

@@ -1,10 +1,11 @@
 //! Gives a task its cluster volumes, in the transaction that assigns it.
 
 use skep_objects::{
-    cluster_volumes::{status_on, users},
-    successor::predecessor,
-    task::id,
-    volume_groups,
+    task::{id, successor::predecessor},
+    volumes::{
+        cluster_volumes::{status_on, users},
+        volume_groups,
+    },
 };
 use skep_proto::{
     ids::{NodeId, VolumeId},

@@ -10,10 +10,12 @@ use std::{
 };
 
 use skep_objects::{
-    cluster_volumes::{GROUP_PREFIX, driver, name, sharing, sources, status_on},
-    plugins::is_same,
+    node::plugins::is_same,
     quote::bare,
-    volume_groups::{kept_member, reserved_for, takes_member},
+    volumes::{
+        cluster_volumes::{GROUP_PREFIX, driver, name, sharing, sources, status_on},
+        volume_groups::{kept_member, reserved_for, takes_member},
+    },
 };
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},

@@ -1,9 +1,11 @@
 //! Whether a task on one node may use one cluster volume. Pure.
 
 use skep_objects::{
-    cluster_volumes::{availability, csi_info, driver, is_single_node, sharing, status_on},
     node::engine_version,
-    volumes::mounts,
+    volumes::{
+        cluster_volumes::{availability, csi_info, driver, is_single_node, sharing, status_on},
+        mounts,
+    },
 };
 use skep_proto::{
     ids::NodeId,

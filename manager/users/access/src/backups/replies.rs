@@ -1,6 +1,6 @@
 //! A viewer sees the schedules and the runs of its stacks' volumes, and nothing of the repository.
 
-use skep_objects::containers::service;
+use skep_objects::task::containers::service;
 use skep_proto::{
     roles::Permission::{Deploy, View},
     skep::{

@@ -3,7 +3,7 @@
 use prost_reflect::DescriptorPool;
 use skep_objects::{
     labels::{RUN, STACK, VOLUME_BACKUP_COMMAND},
-    one_off,
+    service::one_off,
 };
 use skep_proto::{
     skep::{

@@ -1,6 +1,6 @@
 //! The privileges of a container, its secrets and configs, and its log driver.
 
-use skep_objects::{ports::KEEPALIVE_SYSCTL, quote::bare};
+use skep_objects::{network::ports::KEEPALIVE_SYSCTL, quote::bare};
 use skep_proto::swarmkit::{Config, ContainerSpec, Driver, Privileges, config_reference::Target};
 
 use super::{Checked, Checker, never};

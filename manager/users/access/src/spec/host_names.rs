@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{
-    https::router_names,
+use skep_objects::https::{
     https_route::{Claim, claims},
+    router_names,
 };
 use skep_proto::swarmkit::{Service, ServiceSpec};
 use skep_records::https::is_of_dashboard;

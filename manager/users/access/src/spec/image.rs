@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use skep_docker_json::image::{DOCKER_HUB, ImageReference};
-use skep_objects::{quote::bare, swarm_images::Name};
+use skep_objects::{images::swarm_images::Name, quote::bare};
 use skep_proto::swarmkit::{ContainerSpec, Service, ServiceSpec};
 
 use super::{Checked, Checker, never};

@@ -1,12 +1,12 @@
 //! Labels that Skep, Docker or a proxy act on.
 
 use skep_objects::{
-    holder, htpasswd,
-    https_route::password_secret,
+    https::{htpasswd, https_route::password_secret},
     labels::{API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
-    one_off,
     quote::bare,
+    service::one_off,
     settings,
+    task::holder,
 };
 use skep_proto::swarmkit::{Annotations, Service, ServiceSpec};
 use skep_store::By;

@@ -24,7 +24,7 @@ mod tests;
 
 use std::cell::RefCell;
 
-use skep_objects::{labels::STACK, plugins, quote::bare};
+use skep_objects::{labels::STACK, node::plugins, quote::bare};
 use skep_proto::{
     role_constraint::as_written,
     skep::ProjectRecord,
@@ -127,7 +127,7 @@ impl<'c> Checker<'c> {
             // The rules must see the host names that the leader carries over.
             let mut spec = spec.clone();
             if let Some(old) = old {
-                skep_objects::host_names::keep_label(old, &mut spec);
+                skep_objects::task::host_names::keep_label(old, &mut spec);
             }
 
             let forbidden = self.service_fields(old, &spec);

@@ -1,12 +1,14 @@
 //! Mounts. Volumes have no owner, so their names decide.
 
 use skep_objects::{
-    api_role,
-    backups::BackupPolicy,
-    cluster_volumes::{GROUP_PREFIX, group},
-    data_names, labels,
+    backups::{BackupPolicy, data_names},
+    labels,
     quote::bare,
-    volumes::spec_name,
+    service::api_role,
+    volumes::{
+        cluster_volumes::{GROUP_PREFIX, group},
+        spec_name,
+    },
 };
 use skep_proto::{
     pairing::is_docker_socket_mount,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use skep_objects::{
-    dns_names::{attachments, on_network},
+    https::{project_networks, proxy},
     labels::{self, RESERVED_ADDRESSES},
-    project_networks, proxy,
+    network::dns_names::{attachments, on_network},
     quote::bare,
 };
 use skep_proto::swarmkit::{Network, NetworkSpec, Service, ServiceSpec};
@@ -61,7 +61,9 @@ impl Checker<'_> {
             .flat_map(|endpoint| &endpoint.ports)
             .map(|port| port.published_port)
             .chain(
-                skep_objects::local_ports::of(spec).into_iter().map(|it| it.address.port().into()),
+                skep_objects::network::local_ports::of(spec)
+                    .into_iter()
+                    .map(|it| it.address.port().into()),
             );
         ports.try_for_each(|port| match port {
             0 => self.needs(Exception::Ports(0..=0), "publishing a random port"),

@@ -1,7 +1,7 @@
 //! The labels of reverse proxies. Traefik's HTTP routers may have the host names of the policy; the
 //! rest needs `proxy-labels`.
 
-use skep_objects::{quote::bare, traefik_rule::hosts};
+use skep_objects::{https::traefik_rule::hosts, quote::bare};
 
 use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};

@@ -1,8 +1,8 @@
 //! How many tasks a service has, how large they are, and where they run.
 
 use skep_objects::{
-    cron::{cronjob_replicas, is_cronjob},
     quote::bare,
+    service::cron::{cronjob_replicas, is_cronjob},
     settings::ServiceSettings,
 };
 use skep_proto::{

@@ -1,9 +1,8 @@
 //! The requests that name the volumes of a stack outside of a spec.
 
 use skep_objects::{
-    containers::tasks_of,
     quote::bare,
-    task::is_alive,
+    task::{containers::tasks_of, is_alive},
     volumes::{of_slot, of_task, slots},
 };
 use skep_proto::{

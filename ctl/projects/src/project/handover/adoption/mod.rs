@@ -31,7 +31,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_deployer::content::listed;
-use skep_objects::host_names::HostNames;
+use skep_objects::task::host_names::HostNames;
 use skep_proto::skep::{ProjectRecord, project_record};
 
 pub use self::{leftovers::Leftovers, review::Planned};

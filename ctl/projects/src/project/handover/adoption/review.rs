@@ -12,12 +12,11 @@ use skep_ctl_base::{
 };
 use skep_folder_copy::measure;
 use skep_objects::{
-    autoscale::replicas,
-    constraint::Constraints,
-    fixed_addresses,
-    swarm_images::has_registry,
+    images::swarm_images::has_registry,
+    network::fixed_addresses,
+    node::constraint::Constraints,
+    service::{autoscale::replicas, warnings::replicas_on_one_volume},
     volumes::{mounts, spec_name},
-    warnings::replicas_on_one_volume,
 };
 use skep_proto::{
     skep::{DeploymentPlan, DeploymentRequest},

@@ -10,10 +10,11 @@ use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
 use skep_ctl_operations::repository;
 use skep_deployer::content::listed;
 use skep_objects::{
-    auto_update,
     backups::BackupPolicy,
-    cron::{CRONJOB_ENABLE, is_scheduled},
-    https, labels,
+    https,
+    images::auto_update,
+    labels,
+    service::cron::{CRONJOB_ENABLE, is_scheduled},
     settings::ServiceSettings,
 };
 use skep_proto::swarmkit::ServiceSpec;

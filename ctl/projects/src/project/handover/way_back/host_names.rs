@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use skep_ctl_base::errors::{Failure, one_line};
-use skep_objects::host_names::HostNames;
+use skep_objects::task::host_names::HostNames;
 
 use super::WayBack;
 use crate::project::handover::container::{Container, items, text};

@@ -31,8 +31,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::task;
 use skep_objects::{
-    autoscale::replicas,
-    one_off::purpose_of_service,
+    service::{autoscale::replicas, one_off::purpose_of_service},
     task::{created_at, state},
 };
 use skep_proto::{

@@ -19,7 +19,7 @@ use skep_ctl_base::{
     stored::all_done,
 };
 use skep_ctl_operations::task;
-use skep_objects::{labels, service::networks, subnets::is_named, task::has_ended};
+use skep_objects::{labels, network::subnets::is_named, service::networks, task::has_ended};
 use skep_proto::swarmkit::{
     IpamConfig, Network, NetworkSpec, Service, Task, list_tasks_request::Filters,
 };

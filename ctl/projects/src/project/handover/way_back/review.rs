@@ -10,13 +10,11 @@ use skep_ctl_base::{
 };
 use skep_ctl_services::service::registry::is_pinned_from;
 use skep_objects::{
-    dns_names::attachments,
-    holder::is_holder,
-    host_paths,
+    images::swarm_images::has_registry,
     labels::{self, STACK},
-    swarm_images::has_registry,
-    task::created_at,
-    volumes::mounts,
+    network::dns_names::attachments,
+    task::{created_at, holder::is_holder},
+    volumes::{host_paths, mounts},
 };
 use skep_proto::{
     skep::ListLocalVolumesRequest,

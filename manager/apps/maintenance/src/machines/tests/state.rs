@@ -1,6 +1,6 @@
 //! The words that describe a swarm. A word is about node2, unless it ends like `@3`.
 
-use skep_objects::{auto_update::REBOOT_WINDOW_LABEL, cluster, node::SIMULATED_LABEL};
+use skep_objects::{cluster, images::auto_update::REBOOT_WINDOW_LABEL, node::SIMULATED_LABEL};
 use skep_proto::{
     moves::DRAIN_LABEL,
     pairing::{DAEMON_LABEL, ENGINE_LABEL, labels_mut},

@@ -12,10 +12,9 @@ mod subject;
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use skep_objects::{
-    cron::as_job,
     names,
-    successor::predecessor,
-    task::{is_alive, is_wanted, state},
+    service::cron::as_job,
+    task::{is_alive, is_wanted, state, successor::predecessor},
 };
 use skep_orchestrator::{MoveReport, predecessors, restart_of};
 use skep_placement::waits_for_data;

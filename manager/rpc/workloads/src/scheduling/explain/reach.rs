@@ -2,7 +2,7 @@
 //! that could be explained.
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::task_source::TaskSource;
+use skep_objects::task::task_source::TaskSource;
 use skep_orchestrator::{
     is_eligible,
     task::{Slot, new_task},

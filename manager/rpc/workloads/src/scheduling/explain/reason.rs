@@ -4,14 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use skep_input::duration::duration_text;
 use skep_objects::{
-    cron::is_scheduled,
-    holder::missing_owner,
     names,
-    node::is_down,
-    plugins::driver_secrets,
+    node::{is_down, plugins::driver_secrets},
+    service::cron::is_scheduled,
     settings::ServiceSettings,
-    task::{self, is_wanted},
-    task_end::elapsed,
+    task::{self, holder::missing_owner, is_wanted, task_end::elapsed},
 };
 use skep_orchestrator::{NoRestartReason, Restart, crashes_before, empty_slot_reason, is_dirty};
 use skep_proto::{

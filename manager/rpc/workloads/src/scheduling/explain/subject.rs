@@ -7,9 +7,11 @@ use std::{
 
 use skep_control::control::service_status;
 use skep_objects::{
-    cron::is_scheduled,
+    service::{
+        cron::is_scheduled,
+        update_phase::{UpdatePhase, last_error},
+    },
     task::{created_at, is_wanted},
-    update_phase::{UpdatePhase, last_error},
 };
 use skep_orchestrator::{
     NoRestartReason, empty_slot_reason, is_current_run,

@@ -1,4 +1,4 @@
-use skep_objects::{autoscale::replicas, cluster::PROMETHEUS_URL_LABEL};
+use skep_objects::{cluster::PROMETHEUS_URL_LABEL, service::autoscale::replicas};
 use skep_proto::skep::{NodeReport, ResourceUsage, TaskUsage};
 
 use super::*;

@@ -1,14 +1,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use skep_objects::image_cleanup;
+use skep_objects::images::image_cleanup;
 use skep_proto::skep::{DiskSpace, ImageCommand, NodeImage, NodeImages, NodeReport};
 use skep_resource_usage::Reports;
+use skep_rpc_data::images::{self, Cleaner, Nodes};
 use skep_work::{Activity, failures};
 use tonic::Status;
 
 use super::*;
-use skep_rpc_data::images::{self, Cleaner, Nodes};
 
 /// A node whose disk has room for 20 images.
 #[derive(Clone, Default)]

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use skep_objects::{successor::predecessor, task::is_wanted, task_end};
+use skep_objects::task::{is_wanted, successor::predecessor, task_end};
 use skep_proto::{
     ids::{NodeId, TaskId},
     moves::TaskMove,

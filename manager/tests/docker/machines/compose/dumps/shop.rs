@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use skep_objects::databases::Database;
+use skep_objects::backups::databases::Database;
 use skep_testkit::requirements::{missing_programs, skipped};
 
 use super::images::Image;

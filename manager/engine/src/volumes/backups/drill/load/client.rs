@@ -8,7 +8,7 @@ use std::{
 };
 
 use skep_input::duration::duration_text;
-use skep_objects::databases::Database;
+use skep_objects::backups::databases::Database;
 use skep_sql_dump::{Dump, errors, notes::SavedFile, rows::Question};
 use tokio::time::{Instant, sleep};
 use tonic::Status;

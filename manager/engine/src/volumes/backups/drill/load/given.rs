@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use skep_objects::{databases::Database, quote::bare};
+use skep_objects::{backups::databases::Database, quote::bare};
 use skep_sql_dump::{errors, rows::Question};
 use walkdir::{WalkDir, os::unix::MetadataExt as _};
 

@@ -22,7 +22,7 @@ use std::{
 
 use skep_diagnosis::finding::counted;
 use skep_folder_copy::Target;
-use skep_objects::databases::Database;
+use skep_objects::backups::databases::Database;
 use skep_proto::{skep::DrillCommand, swarmkit::mount::Type};
 use skep_restic::catalog::DUMP_FILE;
 use skep_sql_dump::{Dump, Format, errors, rows::Question};

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_seen_by_its_holder_alone_and_encoded_anew() {
+    fn a_change_is_seen_by_its_owner_alone_and_encoded_anew() {
         let first = Interned::from(spec("web:1"));
         let before = first.encode_to_vec();
         let mut second = first.clone();

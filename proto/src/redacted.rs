@@ -57,7 +57,7 @@ redacted! {
     skep::SignInResponse { name; token }
     skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
     skep::ResticAccess { key_id; url, password, environment, ssh_key }
-    skep::SwarmImage { repository, digest, tags, holders; token }
+    skep::SwarmImage { repository, digest, tags, keepers; token }
     skep::PullBlobRequest { repository, reference, offset; token }
     skep::BlobPiece { plain_bytes, blob; data }
     skep::ResticCommand { host, tags, snapshot_id, task_id; command }

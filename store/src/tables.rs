@@ -200,7 +200,7 @@ impl Tables {
         }
         let Some(name) = object.name() else { return Ok(()) };
         match self.find_one::<T>(By::Name(name.to_string())) {
-            Some(holder) if holder.id() != id.as_str() => {
+            Some(owner) if owner.id() != id.as_str() => {
                 Err(StoreError::NameConflict { kind: T::KIND, name: name.into_owned() })
             }
             _ => Ok(()),

@@ -36,9 +36,9 @@ pub(super) async fn check_process(
     member: &Member,
     claimant: Option<ManagerProcess>,
 ) -> Result<(), Status> {
-    let Some(holder) = ManagerProcess::at(pool, &member.addr).await else { return Ok(()) };
+    let Some(incumbent) = ManagerProcess::at(pool, &member.addr).await else { return Ok(()) };
     // Another node may have got the address, and a machine can have the old and the new one.
-    if holder.node_id != member.node_id || claimant == Some(holder) {
+    if incumbent.node_id != member.node_id || claimant == Some(incumbent) {
         return Ok(());
     }
     Err(clones::refusal(&member.addr))

@@ -9,7 +9,7 @@ use skep_proto::{
     swarmkit::{ServiceSpec, restart_policy::RestartCondition},
 };
 
-use crate::{Refused, payload::Kind, references, release::with_last_good};
+use crate::{Refused, payload::Kind, references, revision::with_last_good};
 
 /// Returns the service name in a spec, or an empty string if there is none.
 pub fn name(spec: Option<&ServiceSpec>) -> &str {
@@ -24,7 +24,7 @@ pub(crate) fn can_complete(spec: &ServiceSpec) -> bool {
 
 /// All specs that a rollback to the content may deploy.
 pub(crate) fn specs(content: &StackContent) -> impl Iterator<Item = &ServiceSpec> {
-    content.services.iter().flat_map(with_last_good).filter_map(|release| release.spec.as_ref())
+    content.services.iter().flat_map(with_last_good).filter_map(|revision| revision.spec.as_ref())
 }
 
 /// Collects the names of the secrets and configs that the content declares or uses.

@@ -18,9 +18,9 @@ use crate::{
     history::{
         History, IMAGE_ORIGIN, Packed, Record, configs, deployments, is_removed, is_unfinished,
     },
-    release::Releases,
-    release::{files, kept_after_failure, shared_code},
     remove_stale,
+    revision::Revisions,
+    revision::{files, kept_after_failure, shared_code},
     rollout::{Outcome, Rollout, finished},
     swarm::{lasting_services, name_of},
 };
@@ -56,7 +56,7 @@ struct Running {
     author: Author,
     rollout: Rollout,
     stored_at: Instant,
-    /// Whether its releases were resolved when its turn came.
+    /// Whether its revisions were resolved when its turn came.
     is_resolved: bool,
     /// Whether the last step has waited for the files.
     needs_files: bool,
@@ -236,17 +236,17 @@ fn resolve(swarm: Swarm<'_>, stored: &Deployment) -> Result<Vec<Write>, Refused>
     };
     let (mut deployment, mut content) = (stored.clone(), planned.clone());
     content.services.truncate(planned.services.len().saturating_sub(stored.left.len()));
-    let releases = Releases::new(tables, stack, &history);
-    releases.resolve(swarm, &mut deployment, &mut content.services)?;
+    let revisions = Revisions::new(tables, stack, &history);
+    revisions.resolve(swarm, &mut deployment, &mut content.services)?;
     // A tag that its publisher has moved back is followed after a backup of its own.
     if deployment.origin != IMAGE_ORIGIN {
-        for warning in releases.older_images(swarm, &content.services) {
+        for warning in revisions.older_images(swarm, &content.services) {
             if !deployment.warnings.contains(&warning) {
                 deployment.warnings.push(warning);
             }
         }
     }
-    releases.carry_over(swarm, &mut deployment, &mut content);
+    revisions.carry_over(swarm, &mut deployment, &mut content);
     if deployment == *stored && content == *planned {
         return Ok(Vec::new());
     }

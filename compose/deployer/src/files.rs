@@ -17,7 +17,7 @@ use crate::{
     Refused, Write,
     history::{History, Record},
     plan::queue::FOUND_ORIGIN,
-    release::Releases,
+    revision::Revisions,
 };
 
 /// Each manager has the files of ten deployments of each stack in its memory.
@@ -66,7 +66,7 @@ pub fn get(
         return Err(not_kept(&why));
     }
     let has_changed_since = record.deployment.state() == DeploymentState::Complete
-        && !Releases::new(tables, stack, &history).are_those_of(record);
+        && !Revisions::new(tables, stack, &history).are_those_of(record);
     Ok(GetDeploymentFilesResponse { number, files: Some(files), has_changed_since })
 }
 

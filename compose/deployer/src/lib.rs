@@ -1,6 +1,6 @@
 //! Deployments of stacks, as pure functions of the swarm's objects and the time.
 //!
-//! [`release`] says what should run. [`plan()`] checks a request, says what it changes, and returns
+//! [`revision`] says what should run. [`plan()`] checks a request, says what it changes, and returns
 //! the writes that queue it. A [`Controller`] then runs the deployments of one stack, one at a
 //! time: each of its steps returns the next writes. All that it needs to continue is stored, and a
 //! write is decided from what is there, so it can be stopped and replaced at any time.
@@ -26,7 +26,7 @@ mod plan;
 mod ports;
 mod project;
 pub mod references;
-pub mod release;
+pub mod revision;
 mod rollout;
 pub mod steps;
 mod swarm;

@@ -69,14 +69,14 @@ pub fn check<'s>(
         wanted.iter().map(|spec| (name(Some(spec)), *spec)).collect();
     let mut moves = Vec::new();
     for service in tables.all::<Service>() {
-        let holder = name_of(&**service);
+        let publisher = name_of(&**service);
         for port in held(service) {
             let claims = claims.get(&key(port)).into_iter().flatten();
             for (taker, _) in
-                claims.filter(|(n, p)| !n.eq_ignore_ascii_case(holder) && conflict(port, p))
+                claims.filter(|(n, p)| !n.eq_ignore_ascii_case(publisher) && conflict(port, p))
             {
                 if !changes(service)
-                    || specs.get(holder).is_some_and(|next| keeps(service, port, next))
+                    || specs.get(publisher).is_some_and(|next| keeps(service, port, next))
                 {
                     let why = in_use_by(service, specs.get(*taker).copied());
                     return Err(Refused(format!(
@@ -84,7 +84,7 @@ pub fn check<'s>(
                         port.published_port
                     )));
                 }
-                moves.push((*taker, holder));
+                moves.push((*taker, publisher));
             }
         }
     }
@@ -95,14 +95,14 @@ pub fn check<'s>(
 }
 
 /// Says who has a port that `taker` needs, and what to do.
-fn in_use_by(holder: &Service, taker: Option<&ServiceSpec>) -> String {
+fn in_use_by(publisher: &Service, taker: Option<&ServiceSpec>) -> String {
     let runs_proxy = |spec: &ServiceSpec| is_proxy(spec.task.as_deref());
-    if holder.spec.as_ref().is_some_and(runs_proxy) && !taker.is_some_and(runs_proxy) {
+    if publisher.spec.as_ref().is_some_and(runs_proxy) && !taker.is_some_and(runs_proxy) {
         return "the swarm's proxy uses it; remove the port, and add a host name to the service \
                 (the label skep.https)"
             .to_owned();
     }
-    format!("service {} uses it; change the port, or remove that service", name_of(holder))
+    format!("service {} uses it; change the port, or remove that service", name_of(publisher))
 }
 
 /// Whether the managers chose this port for the service, and it stays with the spec `next`.

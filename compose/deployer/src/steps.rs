@@ -96,20 +96,20 @@ pub(crate) fn follow_image(
     service: &str,
     all: &mut [StackService],
 ) -> Result<(), Refused> {
-    let is_concerned = |release: &&mut StackService| {
-        let spec = release.spec.as_ref();
+    let is_concerned = |revision: &&mut StackService| {
+        let spec = revision.spec.as_ref();
         spec.and_then(service_of).unwrap_or(name(spec)) == service
     };
     let mut concerned: Vec<_> = all.iter_mut().filter(is_concerned).collect();
-    let mut completed: Vec<_> = concerned.iter().map(|release| (**release).clone()).collect();
+    let mut completed: Vec<_> = concerned.iter().map(|revision| (**revision).clone()).collect();
     complete(swarm, &mut completed)?;
-    for (release, mut new) in concerned.iter_mut().zip(completed) {
+    for (revision, mut new) in concerned.iter_mut().zip(completed) {
         // The login that completing takes from the stored job is no part of a deployment's content.
-        let login = release.spec.as_mut().and_then(take_credentials);
+        let login = revision.spec.as_mut().and_then(take_credentials);
         if let Some(container) = new.spec.as_mut().and_then(ServiceSpec::container_mut) {
             container.pull_options = login;
         }
-        **release = new;
+        **revision = new;
     }
     Ok(())
 }
@@ -202,7 +202,7 @@ impl Steps {
     }
 
     /// `None` if the step must have run before its service gets the spec `service`. Otherwise what
-    /// becomes of its job: one that has failed, or is of another release, is removed.
+    /// becomes of its job: one that has failed, or is of another revision, is removed.
     pub fn skipped(
         self,
         swarm: Swarm<'_>,

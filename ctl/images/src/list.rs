@@ -113,7 +113,7 @@ fn row(summary: &SwarmImageSummary, image: &SwarmImage, managers: u32) -> Value 
         "Platforms": Vec::from_iter(platforms).join(", "),
         "Size": bytes(size_bytes(image)),
         "Pushed": ago(&Timestamp { seconds: image.pushed_at, nanos: 0 }),
-        "Copies": format!("{}/{managers}", image.holders.len()),
+        "Copies": format!("{}/{managers}", image.keepers.len()),
         "UsedBy": used_by,
     })
 }

@@ -173,7 +173,7 @@ impl Sequence {
         options.warn_unless_adopted(messages, warnings);
         let partial =
             Partial { project, objects: &objects, record: &record, running, merges: &merges };
-        partial.release_unchanged(connection, &options.stored_project, &mut kept).await?;
+        partial.revision_unchanged(connection, &options.stored_project, &mut kept).await?;
         let request = DeploymentRequest {
             files: Some(kept),
             project: Some(record),

@@ -3,7 +3,7 @@
 use skep_proto::{
     network_status::{self, SubnetStatus},
     skep::{
-        AddressHolder, AddressHolderKind, NetworkCheckResponse, NetworkFinding,
+        AddressAssignee, AddressAssigneeKind, NetworkCheckResponse, NetworkFinding,
         NetworkShortagesResponse, NetworkUsage, SubnetUsage, WaitingNodes,
     },
     swarmkit::{Network, network_spec::ConfigFrom},
@@ -33,13 +33,13 @@ fn with_networks() -> FakeDaemon {
 }
 
 fn usage() -> NetworkUsage {
-    let holder =
-        |kind: AddressHolderKind, address: &str, name: &str, hostname: &str| AddressHolder {
+    let assignee =
+        |kind: AddressAssigneeKind, address: &str, name: &str, hostname: &str| AddressAssignee {
             kind: kind.into(),
             address: address.into(),
             name: name.into(),
             hostname: hostname.into(),
-            ..AddressHolder::default()
+            ..AddressAssignee::default()
         };
 
     NetworkUsage {
@@ -57,13 +57,13 @@ fn usage() -> NetworkUsage {
         services_total: 1,
         tasks_total: 2,
         nodes_total: 1,
-        holders: vec![
-            holder(AddressHolderKind::Gateway, "10.0.1.1", "", ""),
-            holder(AddressHolderKind::Service, "10.0.1.2", "web", ""),
-            holder(AddressHolderKind::Task, "10.0.1.3", "web.1", "worker-1"),
-            holder(AddressHolderKind::Node, "10.0.1.4", "worker-1", ""),
+        assignees: vec![
+            assignee(AddressAssigneeKind::Gateway, "10.0.1.1", "", ""),
+            assignee(AddressAssigneeKind::Service, "10.0.1.2", "web", ""),
+            assignee(AddressAssigneeKind::Task, "10.0.1.3", "web.1", "worker-1"),
+            assignee(AddressAssigneeKind::Node, "10.0.1.4", "worker-1", ""),
         ],
-        holders_total: 5,
+        assignees_total: 5,
         ..NetworkUsage::default()
     }
 }
@@ -223,7 +223,7 @@ fn only_tables_shorten_ids() {
 }
 
 #[test]
-fn inspect_shows_usage_and_holders() {
+fn inspect_shows_usage_and_assignees() {
     let daemon = with_networks();
     let inspect =
         |options: &[&str]| daemon.skep(&[&["network", "inspect", "back"], options].concat());
@@ -241,13 +241,13 @@ fn inspect_shows_usage_and_holders() {
         "{\"IPAM\":{\"Subnets\":{\"10.0.1.0/24\":{\"IPsInUse\":7,\"DynamicIPsAvailable\":249}}}}\n"
     );
 
-    let holders = inspect(&["--verbose", "-f", "{{json .Usage.Holders}}"]);
+    let assignees = inspect(&["--verbose", "-f", "{{json .Usage.Holders}}"]);
     assert!(
-        holders.contains(
+        assignees.contains(
             "{\"Address\":\"10.0.1.3\",\"Kind\":\"task\",\"ID\":\"\",\"Name\":\"web.1\",\"NodeID\":\"\",\
              \"Hostname\":\"worker-1\"}"
         ),
-        "{holders}"
+        "{assignees}"
     );
 
     assert_eq!(

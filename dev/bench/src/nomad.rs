@@ -36,7 +36,7 @@ pub struct Nomad {
     program: PathBuf,
     servers: Vec<Child>,
     /// The process that keeps the servers' namespace alive.
-    holder: Child,
+    sleeper: Child,
     namespace: Arc<File>,
     folder: TempDir,
 }
@@ -51,16 +51,16 @@ pub struct Api {
 impl Nomad {
     /// Starts the servers, and waits until they have a leader. Needs root.
     pub async fn start(program: &Path, count: usize) -> anyhow::Result<Nomad> {
-        let mut holder = Command::new("unshare");
-        holder.args(["--net", "sh", "-c", "ip link set lo up && echo && exec cat"]);
-        let mut holder =
-            holder.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let ready = holder.stdout.take().context("no output")?.read_u8().await;
+        let mut sleeper = Command::new("unshare");
+        sleeper.args(["--net", "sh", "-c", "ip link set lo up && echo && exec cat"]);
+        let mut sleeper =
+            sleeper.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+        let ready = sleeper.stdout.take().context("no output")?.read_u8().await;
         ready.context("cannot create a network namespace for Nomad; run this as root")?;
         let namespace =
-            File::open(format!("/proc/{}/ns/net", holder.id().context("no process")?))?.into();
+            File::open(format!("/proc/{}/ns/net", sleeper.id().context("no process")?))?.into();
         let (program, folder) = (program.to_owned(), tempfile::tempdir()?);
-        let mut nomad = Nomad { program, servers: Vec::new(), holder, namespace, folder };
+        let mut nomad = Nomad { program, servers: Vec::new(), sleeper, namespace, folder };
         for place in 0..count {
             fs::write(nomad.file(place, "json"), nomad.configuration(place, count).to_string())?;
             nomad.servers.push(nomad.spawn(place)?);
@@ -118,7 +118,7 @@ impl Nomad {
         let log = File::options().create(true).append(true).open(self.file(place, "log"))?;
         let mut command = Command::new("nsenter");
         command
-            .arg(format!("--target={}", self.holder.id().context("no process")?))
+            .arg(format!("--target={}", self.sleeper.id().context("no process")?))
             .args(["--net", "--"]);
         command.arg(&self.program).args(["agent", "-config"]).arg(self.file(place, "json"));
         Ok(command

@@ -6,7 +6,7 @@
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
 //! one service gets one command after the other, `users` those of a deployer, `clones` those with
 //! a cloned machine, `maintenance` those with new images and reboots, and `stops` those in which
-//! daemons stop containers. [`backups`] and [`releases`] have smaller worlds of their own, with
+//! daemons stop containers. [`backups`] and [`revisions`] have smaller worlds of their own, with
 //! `one_leader`.
 
 // First, so that its macro applies to all other modules.
@@ -24,7 +24,7 @@ mod operator;
 mod pairs;
 mod plan;
 mod power_cuts;
-pub mod releases;
+pub mod revisions;
 mod rollouts;
 mod stops;
 pub mod timeline;

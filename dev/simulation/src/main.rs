@@ -86,17 +86,17 @@ struct Options {
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "backups", "reference_size"])]
     maintenance: bool,
     /// Simulate a clone of a worker or a manager, whatever the seed
-    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "releases", "reference_size"])]
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "revisions", "reference_size"])]
     clones: bool,
     /// Simulate direct stops and stray containers, whatever the seed
-    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "clones", "backups", "releases", "reference_size"])]
+    #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "clones", "backups", "revisions", "reference_size"])]
     stops: bool,
     /// Simulate months of backups, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "reference_size"])]
     backups: bool,
     /// Simulate a project that several checkouts deploy, whatever the seed
     #[arg(long, conflicts_with_all = ["users", "volumes", "plugins", "https", "maintenance", "backups", "reference_size"])]
-    releases: bool,
+    revisions: bool,
 }
 
 impl Options {
@@ -112,7 +112,7 @@ impl Options {
             (self.clones, "--clones"),
             (self.stops, "--stops"),
             (self.backups, "--backups"),
-            (self.releases, "--releases"),
+            (self.revisions, "--revisions"),
         ];
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
     }
@@ -142,7 +142,7 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     abort_if_hung(folder.path().to_owned());
 
     let is_reference = options.reference_size;
-    let (is_of_backups, is_of_releases) = (options.backups, options.releases);
+    let (is_of_backups, is_of_revisions) = (options.backups, options.revisions);
     let plan_of = if options.users {
         Plan::with_users
     } else if options.volumes {
@@ -165,8 +165,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         if is_of_backups {
             return skep_simulation::backups::run(seed);
         }
-        if is_of_releases {
-            return skep_simulation::releases::run(seed);
+        if is_of_revisions {
+            return skep_simulation::revisions::run(seed);
         }
         let plan = plan_of(seed);
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })

@@ -36,8 +36,8 @@ fn a_few_histories_of_backups_keep_all_rules() {
 }
 
 #[test]
-fn a_few_histories_of_releases_keep_all_rules() {
-    assert!(run(&["--releases", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
+fn a_few_histories_of_revisions_keep_all_rules() {
+    assert!(run(&["--revisions", "--first", "1", "--seeds", "2"]).contains("2 seeds, 0 failed"));
 }
 
 #[test]
@@ -111,8 +111,8 @@ mod slow {
     }
 
     #[test]
-    fn random_histories_of_releases_keep_all_rules() {
-        let text = run(&["--releases", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
+    fn random_histories_of_revisions_keep_all_rules() {
+        let text = run(&["--revisions", "--first", "3", "--seeds", "100", "--cpu-time", "30"]);
         assert!(text.contains(" 0 failed"), "{text}");
     }
 

@@ -237,8 +237,8 @@ impl Messages {
             || line.contains("<data/") && has(line, MISSING);
         Some(if has(line, WRONG_PASSWORD) {
             ResticError::WrongPassword
-        } else if let Some((_, holder)) = line.split_once("repository is already locked ") {
-            ResticError::Locked(self.cause(holder))
+        } else if let Some((_, owner)) = line.split_once("repository is already locked ") {
+            ResticError::Locked(self.cause(owner))
         } else if has(line, &["host key"]) {
             self.advise(line, "add the server's key to the known hosts; ssh-keyscan prints it")
         } else if has(line, &["x509:"]) {

@@ -39,7 +39,7 @@ const ENGINE_LOOK_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Which process has the gossip port of this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GossipPortHolder {
+pub struct GossipPortOwner {
     /// Unspecified until this manager has caught up.
     pub port: GossipPort,
     /// The node ID of the engine that has the port; empty if no engine has it.
@@ -47,12 +47,12 @@ pub struct GossipPortHolder {
 }
 
 /// Relays engines that dial `own` to others, unless an engine on this machine has the port.
-/// Publishes the state to `holder`. Never returns; safe to drop: interrupted engines join again.
+/// Publishes the state to `owner`. Never returns; safe to drop: interrupted engines join again.
 pub async fn run(
     store: Store,
     group: Arc<dyn RaftGroup>,
     own: IpAddr,
-    holder: Arc<watch::Sender<GossipPortHolder>>,
+    owner: Arc<watch::Sender<GossipPortOwner>>,
 ) {
     // A manager that is behind does not know all engines.
     while group.read_barrier().await.is_err() {
@@ -70,7 +70,7 @@ pub async fn run(
             Some(engine) => {
                 // Dropping the relay frees the port and closes its connections.
                 serving = None;
-                GossipPortHolder { port: GossipPort::Engine, engine }
+                GossipPortOwner { port: GossipPort::Engine, engine }
             }
             None => {
                 if serving.is_none() {
@@ -79,13 +79,13 @@ pub async fn run(
                     serving = listener.map(|l| relay::serve(l, store.clone()).boxed());
                 }
                 let port = if serving.is_some() { GossipPort::Manager } else { GossipPort::Other };
-                GossipPortHolder { port, engine: String::new() }
+                GossipPortOwner { port, engine: String::new() }
             }
         };
 
         let has_engine = now.port == GossipPort::Engine;
         let interval = if has_engine { ENGINE_LOOK_INTERVAL } else { LOOK_INTERVAL };
-        tell(&holder, now, SocketAddr::from((own, GOSSIP_PORT)));
+        tell(&owner, now, SocketAddr::from((own, GOSSIP_PORT)));
 
         let served = async {
             match &mut serving {
@@ -108,8 +108,8 @@ fn engine_of(machine: &BTreeSet<IpAddr>, view: &View, group: &dyn RaftGroup) -> 
     Some(engine.id.clone())
 }
 
-fn tell(holder: &watch::Sender<GossipPortHolder>, now: GossipPortHolder, addr: SocketAddr) {
-    let changed = holder.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
+fn tell(owner: &watch::Sender<GossipPortOwner>, now: GossipPortOwner, addr: SocketAddr) {
+    let changed = owner.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
     match now.port {
         _ if !changed => {}
         GossipPort::Unspecified => {}

@@ -20,7 +20,7 @@ pub fn keys(tables: &Tables) -> impl Iterator<Item = [String; 2]> {
 }
 
 /// Returns the nodes that have a volume of this name, except those whose copy is known to be old.
-pub fn holders<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t Node> + use<'t> {
+pub fn keepers<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t Node> + use<'t> {
     skep_records::keys::<VolumeCopy>(tables, &[name]).filter_map(|key| {
         let [name, node_id] = key.as_slice() else { return None };
         let node = &**tables.get_text::<Node>(node_id)?;
@@ -29,12 +29,12 @@ pub fn holders<'t>(tables: &'t Tables, name: &str) -> impl Iterator<Item = &'t N
 }
 
 /// Returns the node that has the volume, if exactly one allowed node has it.
-pub(crate) fn only_holder(
+pub(crate) fn only_keeper(
     tables: &Tables,
     name: &str,
     is_allowed: impl Fn(&Node) -> bool,
 ) -> Option<NodeId> {
-    let mut nodes = holders(tables, name).filter(|node| is_allowed(node));
+    let mut nodes = keepers(tables, name).filter(|node| is_allowed(node));
     nodes.next().filter(|_| nodes.next().is_none())?.id.parse().ok()
 }
 

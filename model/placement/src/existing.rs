@@ -46,7 +46,7 @@ pub fn hosts(
     }
     let mut ids = nodes_in_use(tables, name);
     if ids.is_empty() {
-        ids.extend(copies::holders(tables, name).map(|node| node.id.clone()));
+        ids.extend(copies::keepers(tables, name).map(|node| node.id.clone()));
     }
     Ok(ids.iter().map(|id| Host::of_node(tables, id)).collect())
 }

@@ -16,6 +16,7 @@ mod admit;
 pub mod copies;
 pub mod data_warnings;
 pub mod existing;
+mod free;
 mod groups;
 pub mod identity;
 mod locate;
@@ -24,7 +25,6 @@ pub mod pinned_data;
 pub mod pins;
 mod question;
 pub mod record;
-mod release;
 pub mod sticky_slots;
 #[cfg(test)]
 mod tests;
@@ -33,10 +33,10 @@ mod waiting_tasks;
 
 pub use self::{
     admit::{Admission, admit, check_locks, pins_to_check},
+    free::{FreeError, free_slots},
     groups::{Members, Split},
     locate::{Subject, keeps_its_nodes, locate, stays_on_node},
     question::Question,
-    release::{ReleaseError, release},
     wait::{DataWait, WaitKind, mentions_lost_data, waits_for_data},
     waiting_tasks::{
         follow_group, must_follow_group, update_task, update_waiting_tasks, waits_for_node,

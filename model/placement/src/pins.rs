@@ -124,8 +124,8 @@ pub fn relocate(tx: &mut Tx, pin: &VolumePin, to: Option<NodeId>) -> Result<(), 
     slots.iter().try_for_each(|record| sticky_slots::set(tx, &record.service_name, record.slot, to))
 }
 
-/// Returns the sticky slots that move or are released with a pin. A slot with other local data is
-/// not released with it.
+/// Returns the sticky slots that move or are freed with a pin. A slot with other local data is
+/// not freed with it.
 fn dependent_slots(
     tables: &Tables,
     pin: &VolumePin,

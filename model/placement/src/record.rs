@@ -40,7 +40,7 @@ pub fn after_trial(tx: &mut Tx, id: &str) -> Result<(), RecordError> {
     let Some(task) = task else { return Ok(()) };
     let service = tx.get_text::<Service>(&task.service_id).cloned();
     if let (Some(service), Ok(node)) = (service, task.node_id.parse()) {
-        // The slot may have been released or moved since.
+        // The slot may have been freed or moved since.
         let unassigned = Task { node_id: String::new(), ..Task::clone(&task) };
         let required = locate(tx, Subject::TaskWithoutLabel(&service, &unassigned));
         if required.is_ok_and(|required| required.is_none_or(|required| required == node)) {

@@ -98,7 +98,7 @@ pub fn check(
     let shown = bare(&format!("{}:{}{digest}", name.repository, name.tag)).to_string();
     match find(tables, name)? {
         None => Err(Unavailable::Unknown(shown)),
-        Some(image) if image.holders.is_empty() => Err(Unavailable::Lost(shown)),
+        Some(image) if image.keepers.is_empty() => Err(Unavailable::Lost(shown)),
         Some(_) => Ok(()),
     }
 }
@@ -122,8 +122,8 @@ pub fn only_on(
 ) -> Result<Option<SwarmImage>, ReadError> {
     check_versions::<SwarmImage>(tables, &[])?;
     Ok(list_readable::<SwarmImage>(tables, &[]).find(|image| {
-        image.holders.iter().any(|holder| holder == node_id)
-            && !image.holders.iter().any(|holder| holder != node_id && stays(holder))
+        image.keepers.iter().any(|keeper| keeper == node_id)
+            && !image.keepers.iter().any(|keeper| keeper != node_id && stays(keeper))
     }))
 }
 
@@ -139,13 +139,13 @@ mod tests {
     };
 
     /// A store with the image `web:2`.
-    async fn store_with(holders: &[&str], flaw: Option<Flaw>) -> Store {
+    async fn store_with(keepers: &[&str], flaw: Option<Flaw>) -> Store {
         let image = SwarmImage {
             repository: "web".into(),
             digest: "sha256:1".into(),
             tags: vec!["2".into()],
             token: "token".into(),
-            holders: holders.iter().map(ToString::to_string).collect(),
+            keepers: keepers.iter().map(ToString::to_string).collect(),
             ..Default::default()
         };
         let store = Store::system();
@@ -170,7 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_copy_of_an_image_is_found_and_a_newer_record_is_an_error() {
-        for (holders, flaw, is_last) in [
+        for (keepers, flaw, is_last) in [
             (&["a"][..], None, Some(true)),
             (&["a", "leaving"], None, Some(true)),
             (&["a", "b"], None, Some(false)),
@@ -178,8 +178,8 @@ mod tests {
             (&["a"], Some(Flaw::Damaged), Some(false)),
             (&["a"], Some(Flaw::Newer), None),
         ] {
-            let found = only_on(&store_with(holders, flaw).await.view(), "a", |id| id != "leaving");
-            assert_eq!(found.ok().map(|image| image.is_some()), is_last, "{holders:?} {flaw:?}");
+            let found = only_on(&store_with(keepers, flaw).await.view(), "a", |id| id != "leaving");
+            assert_eq!(found.ok().map(|image| image.is_some()), is_last, "{keepers:?} {flaw:?}");
         }
     }
 
@@ -203,13 +203,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_service_gets_a_new_image_only_if_a_manager_has_it() {
-        for (holders, flaw, current, is_allowed) in [
+        for (keepers, flaw, current, is_allowed) in [
             (&["a"][..], None, "web:1", true),
             (&["a"], Some(Flaw::Damaged), "web:1", false),
             (&[], None, "web:1", false),
             (&[], None, "web:2", true),
         ] {
-            let store = store_with(holders, flaw).await;
+            let store = store_with(keepers, flaw).await;
             assert_eq!(
                 check(&store.view(), Some(&spec(current)), &spec("web:2")).is_ok(),
                 is_allowed

@@ -1,6 +1,6 @@
 //! How long a task is watched whose predecessor has crashed.
 //!
-//! A release that crashes a little later than the monitor time passes each watch of that length.
+//! A revision that crashes a little later than the monitor time passes each watch of that length.
 //! Once that has happened, the next task of the same spec must last longer.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The deployments of a stack: typed objects, and what release 0.1 has stored in configs.
+//! The deployments of a stack: typed objects, and what revision 0.1 has stored in configs.
 
 pub(crate) mod configs;
 mod packed;
@@ -18,7 +18,7 @@ pub use self::{configs::is_copy, packed::CONTENT_BYTES_MAX};
 use crate::{
     Refused, Write, files,
     payload::StoredPayload,
-    release::Releases,
+    revision::Revisions,
     swarm::{of_stack, stack_of},
 };
 
@@ -264,14 +264,14 @@ impl History {
     }
 
     /// Takes the deployments that are not kept out of the history. Those that an undo may return to
-    /// always stay: the last one that worked, and the one before it with other releases.
+    /// always stay: the last one that worked, and the one before it with other revisions.
     pub(crate) fn take_oldest(&mut self, tables: &Tables) -> Vec<Record> {
         if self.records.len() <= DEPLOYMENTS_MAX {
             return Vec::new();
         }
-        let releases = Releases::new(tables, &self.records[0].deployment.stack, self);
+        let revisions = Revisions::new(tables, &self.records[0].deployment.stack, self);
         let needed: Vec<_> =
-            releases.needed_for_undo().map(|record| record.deployment.number).collect();
+            revisions.needed_for_undo().map(|record| record.deployment.number).collect();
         let is_dropped = |record: &mut Record| {
             !needed.contains(&record.deployment.number) && !record.is_active()
         };

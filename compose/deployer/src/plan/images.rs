@@ -13,7 +13,7 @@ use crate::{
     files,
     history::{History, IMAGE_ORIGIN, Record},
     references::container,
-    release::{Releases, shows_that_it_works},
+    revision::{Revisions, shows_that_it_works},
     steps::{self, Steps},
 };
 
@@ -44,9 +44,9 @@ pub fn plan_images(
     let files =
         last.and_then(|last| files::stored(tables, &last.deployment).unreadable_as_absent());
     let mut content = queue::live_content(tables, stack, &history, last);
-    let releases = Releases::new(tables, stack, &history);
-    content.services.retain(|release| is_applied(swarm, update, release));
-    let steps: Vec<_> = content.services.iter().flat_map(|it| releases.steps_of(it)).collect();
+    let revisions = Revisions::new(tables, stack, &history);
+    content.services.retain(|revision| is_applied(swarm, update, revision));
+    let steps: Vec<_> = content.services.iter().flat_map(|it| revisions.steps_of(it)).collect();
     content.services.extend(steps);
     set_images(&mut content.services, update)?;
     steps::complete(swarm, &mut content.services)?;
@@ -59,11 +59,11 @@ pub fn plan_images(
         author: update.author.clone(),
         ..Deployment::default()
     };
-    releases.resolve(swarm, &mut deployment, &mut content.services)?;
+    revisions.resolve(swarm, &mut deployment, &mut content.services)?;
     let steps = Steps::new(tables, stack, false, Some(now));
     deployment.credentials =
         plan_services(swarm, steps, &mut content.services, &mut DeploymentPlan::default())?;
-    releases.carry_over(swarm, &mut deployment, &mut content);
+    revisions.carry_over(swarm, &mut deployment, &mut content);
 
     let options =
         queue::Options { cancels: false, changes_services: true, has_replaced_volume: false };
@@ -76,14 +76,14 @@ pub fn plan_images(
 
 /// Returns whether an image update deploys this service: it gets the new image, or it works now and
 /// is set to restart with a dependency that gets the image.
-fn is_applied(swarm: Swarm<'_>, update: &ImageUpdate, release: &StackService) -> bool {
+fn is_applied(swarm: Swarm<'_>, update: &ImageUpdate, revision: &StackService) -> bool {
     let is_updated = |service: &str| update.services.iter().any(|updated| updated.name == service);
-    let service = name(release.spec.as_ref());
+    let service = name(revision.spec.as_ref());
     if is_updated(service) {
         return true;
     }
-    // A failed release would get another attempt, and fail the update.
-    release.after.iter().any(|after| after.restart && is_updated(&after.service))
+    // A failed revision would get another attempt, and fail the update.
+    revision.after.iter().any(|after| after.restart && is_updated(&after.service))
         && swarm.service(service).is_some_and(|live| shows_that_it_works(swarm, live))
 }
 

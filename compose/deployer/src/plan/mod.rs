@@ -53,7 +53,7 @@ use crate::{
     history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     payload::{Kind, Payload},
     references::{Lookup, Target, by_id},
-    release::{self, Releases},
+    revision::{self, Revisions},
     steps::{self, Steps},
     swarm::name_of,
 };
@@ -189,7 +189,7 @@ fn plan_as(
     }
     let tables = swarm.tables;
     let mut history = History::read(tables, &stack)?;
-    let releases = Releases::new(tables, &stack, &history);
+    let revisions = Revisions::new(tables, &stack, &history);
     let mut changes = DeploymentPlan::default();
     let mut deployment = Deployment {
         stack: stack.clone(),
@@ -210,9 +210,9 @@ fn plan_as(
             reuse::fill(tables, &stack, &history, &reused.unwrap_or_default(), &mut file)?;
             let (mut content, versions) = from_file(planner, tables, &stack, file, rng)?;
             FILE_ORIGIN.clone_into(&mut deployment.origin);
-            deployment.kept_images = Releases::kept_images(swarm, &content.services, &kept_images);
+            deployment.kept_images = Revisions::kept_images(swarm, &content.services, &kept_images);
             deployment.file_changes = file_changes;
-            release::files::attach(&mut deployment.file_changes, &mut content.services);
+            revision::files::attach(&mut deployment.file_changes, &mut content.services);
             (content, versions)
         }
         Some(Source::RollbackTo(number)) => {
@@ -222,7 +222,7 @@ fn plan_as(
             changes.rollback_to = target.number;
             deployment.origin = format!("rollback to {}", target.number);
             (deployment.prune, deployment.is_undo) = (true, is_undo || number == 0);
-            changes.warnings = releases.return_to(swarm, target, &mut deployment, &mut content)?;
+            changes.warnings = revisions.return_to(swarm, target, &mut deployment, &mut content)?;
             (content, Vec::new())
         }
         None => {
@@ -233,7 +233,7 @@ fn plan_as(
     };
     let prune = deployment.prune;
     start_order(&content.services)?;
-    releases.resolve(swarm, &mut deployment, &mut content.services)?;
+    revisions.resolve(swarm, &mut deployment, &mut content.services)?;
     let may_convert = converts || changes.rollback_to != 0;
     changes.warnings.extend(kind::check(tables, &stack, &content.services, may_convert)?);
     changes.networks = replacements::of_networks(tables, &stack, &content, prune)?;
@@ -254,9 +254,9 @@ fn plan_as(
     let credentials = plan_services(swarm, steps, &mut content.services, &mut changes)?;
     restarts::predict(swarm, &deployment, &content.services, &mut changes.services)?;
     replacements::mark_services(swarm, &content.services, &mut changes);
-    changes.older_images = releases.older_images(swarm, &content.services);
+    changes.older_images = revisions.older_images(swarm, &content.services);
     changes.warnings.extend(changes.older_images.iter().cloned());
-    changes.changes_files = planner == Planner::Leader && release::files::all_managers_can(tables);
+    changes.changes_files = planner == Planner::Leader && revision::files::all_managers_can(tables);
     writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
     if !prune {
         let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
@@ -268,7 +268,7 @@ fn plan_as(
         name: name_of(&**service).to_owned(),
         ..ServiceChange::default()
     };
-    releases.carry_over(swarm, &mut deployment, &mut content);
+    revisions.carry_over(swarm, &mut deployment, &mut content);
     for carried in &content.services[changes.services.len()..] {
         let name = name(carried.spec.as_ref()).to_owned();
         changes.services.push(ServiceChange { name, ..ServiceChange::default() });
@@ -296,7 +296,7 @@ fn plan_as(
             .services
             .iter()
             .any(|change| change.action() != ChangeAction::Keep),
-        has_replaced_volume: release::files::has_replaced_volume(tables, &deployment)?,
+        has_replaced_volume: revision::files::has_replaced_volume(tables, &deployment)?,
     };
 
     if changes.rollback_to != 0 {

@@ -14,7 +14,7 @@ use crate::{
     compare::is_working,
     content::{indexes, name},
     history::{DEPLOYMENTS_MAX, History, IMAGE_ORIGIN, Record, configs},
-    release::{Releases, is_same, shows_that_it_works, with_last_good},
+    revision::{Revisions, is_same, shows_that_it_works, with_last_good},
     rollout::finished,
     swarm::{lasting_services, name_of, of_stack},
 };
@@ -51,7 +51,7 @@ pub fn queue(
     if is_idle && options.changes_services {
         let is_detached_and_live = history.records.first().is_some_and(|last| {
             last.deployment.state() == DeploymentState::Detached
-                && Releases::new(tables, &stack, history).are_those_of(last)
+                && Revisions::new(tables, &stack, history).are_those_of(last)
         });
         if is_detached_and_live {
             let last = &mut history.records[0].deployment;
@@ -173,7 +173,7 @@ fn changed_by_others(
     now: Timestamp,
 ) -> Option<Record> {
     let last = history.records.first();
-    if last.is_some_and(|last| Releases::new(swarm.tables, stack, history).are_those_of(last)) {
+    if last.is_some_and(|last| Revisions::new(swarm.tables, stack, history).are_those_of(last)) {
         return None;
     }
 
@@ -210,24 +210,24 @@ fn changed_by_others(
 fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Option<StackContent> {
     let tables = swarm.tables;
 
-    // Collect the releases of the failed deployments and of the last good one.
+    // Collect the revisions of the failed deployments and of the last good one.
     let failed = history.records.iter().take_while(|record| !record.deployment.has_worked).count();
     let good = history.records.get(failed).and_then(|record| record.content(tables));
     let recent =
         history.records.iter().take(failed + 1).filter_map(|record| record.content(tables));
     let mut deployed: HashMap<&str, Vec<&StackService>> = HashMap::new();
-    for release in recent.flat_map(|content| &content.services).flat_map(with_last_good) {
-        deployed.entry(name(release.spec.as_ref())).or_default().push(release);
+    for revision in recent.flat_map(|content| &content.services).flat_map(with_last_good) {
+        deployed.entry(name(revision.spec.as_ref())).or_default().push(revision);
     }
 
-    // A working service that matches none of these releases was fixed by hand.
+    // A working service that matches none of these revisions was fixed by hand.
     let earlier = good.map(|good| indexes(&good.services)).unwrap_or_default();
     let mut has_fix = false;
     live.services.retain_mut(|entry| {
         let Some(service) = swarm.service(name(entry.spec.as_ref())) else { return false };
         if shows_that_it_works(swarm, service) {
-            let mut releases = deployed.get(name_of(&**service)).into_iter().flatten();
-            has_fix |= !releases.any(|release| is_same(release, entry));
+            let mut revisions = deployed.get(name_of(&**service)).into_iter().flatten();
+            has_fix |= !revisions.any(|revision| is_same(revision, entry));
             return true;
         }
         let Some((good, index)) = good.zip(earlier.get(name_of(&**service))) else { return false };
@@ -263,7 +263,7 @@ pub fn live_content(
             .into_iter()
             .filter_map(|n| n.spec.clone())
             .collect(),
-        services: Releases::new(tables, stack, history).current(),
+        services: Revisions::new(tables, stack, history).current(),
         secrets: known.secrets.clone(),
         configs: known.configs.clone(),
     }

@@ -13,7 +13,7 @@ use crate::{
     names::STACK_LABEL,
     payload::{Kind, Payload},
     references::rename,
-    release::Releases,
+    revision::Revisions,
 };
 
 /// Converts a stack file to content whose services refer to the current versions of its secrets and
@@ -49,7 +49,7 @@ pub fn from_file(
         |kind| of_kind(kind).map(|v| (v.file_name.clone(), v.payload.name.clone())).collect();
     let (secrets, configs) = (renamed(Kind::Secret), renamed(Kind::Config));
     for service in &mut services {
-        // The rest of a release is not checked, so it must not come from a client.
+        // The rest of a revision is not checked, so it must not come from a client.
         let StackService { spec, after, .. } = std::mem::take(service);
         *service = StackService { spec, after, ..StackService::default() };
         let spec = service.spec.get_or_insert_default();
@@ -75,7 +75,7 @@ pub fn from_history<'h>(
 ) -> Result<(&'h Deployment, StackContent), Refused> {
     let mut record = history.find(stack, number)?;
     if number == 0 {
-        record = Releases::new(tables, stack, history).undo_target().ok_or_else(|| {
+        record = Revisions::new(tables, stack, history).undo_target().ok_or_else(|| {
             Refused(format!(
                 "stack {stack} has no earlier deployment that worked and was different; see 'skep stack history {stack}'"
             ))

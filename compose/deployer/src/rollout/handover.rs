@@ -108,7 +108,7 @@ pub fn pins(tables: &Tables, pruned: &[Arc<Service>], items: &[Item]) -> Vec<Wri
         // A controller may have stopped between two of these pins.
         let Ok(pins) = pins::of_volume(tables, name) else { return false };
         let is_free = pins.iter().all(|pin| is_pruned(&pin.service_name));
-        is_free && copies::holders(tables, name).nth(1).is_some()
+        is_free && copies::keepers(tables, name).nth(1).is_some()
     };
     let mut pins = BTreeMap::new();
     let replicated = pruned.iter().filter(|service| !is_global(service) && !is_job(service));

@@ -16,9 +16,11 @@ pub fn update(items: &mut [Item]) -> bool {
     while let Some(at) = open.pop() {
         if std::mem::replace(&mut items[at].is_held, false) {
             open.extend(items[at].after.iter().map(|after| after.item));
-            let holders = items[at].port_holders.iter().filter(|holder| !holder.must_release);
+            let publishers =
+                items[at].port_publishers.iter().filter(|publisher| !publisher.must_release);
             open.extend(
-                holders.filter_map(|holder| items.iter().position(|i| i.name() == holder.name)),
+                publishers
+                    .filter_map(|publisher| items.iter().position(|i| i.name() == publisher.name)),
             );
         }
     }
@@ -30,7 +32,7 @@ pub fn is_in_the_way(items: &[Item], pruned: &Service) -> bool {
     let volumes = pruned.spec.as_ref().map(written_volumes).unwrap_or_default();
     let needed = |item: &&Item| !item.is_held && item.step_of.is_none() && item.applied.is_none();
     items.iter().filter(needed).any(|item| {
-        item.port_holders.iter().any(|holder| holder.name == name_of(pruned))
+        item.port_publishers.iter().any(|publisher| publisher.name == name_of(pruned))
             || item.busy_volume.as_ref().is_some_and(|volume| volumes.contains(&volume.name))
     })
 }

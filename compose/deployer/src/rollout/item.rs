@@ -25,7 +25,7 @@ pub struct Item {
     pub spec: ServiceSpec,
     pub after: Vec<Dependency>,
     /// The services that have a port which it needs.
-    pub port_holders: Vec<PortHolder>,
+    pub port_publishers: Vec<PortPublisher>,
     /// Whether others wait until it has completed.
     pub must_complete: bool,
     /// Whether others depend on it, and all of them with `required: false`.
@@ -67,7 +67,7 @@ pub struct Dependency {
 }
 
 /// A service that has a port which an item needs.
-pub struct PortHolder {
+pub struct PortPublisher {
     pub name: String,
     /// Whether it waits for the item, so that it must give the port up before its own turn.
     pub must_release: bool,
@@ -86,7 +86,7 @@ impl Item {
             index,
             spec,
             after: Vec::new(),
-            port_holders: Vec::new(),
+            port_publishers: Vec::new(),
             must_complete: false,
             is_optional: false,
             step_of: None,

@@ -423,14 +423,15 @@ fn failed(error: String) -> Outcome {
 /// the port up.
 fn ports_are_free(swarm: Swarm<'_>, item: &Item, writes: &mut Vec<Write>) -> bool {
     let mut are_free = true;
-    for holder in &item.port_holders {
+    for publisher in &item.port_publishers {
         let Some(service) =
-            swarm.service(&holder.name).filter(|service| ports::blocks(service, &item.spec))
+            swarm.service(&publisher.name).filter(|service| ports::blocks(service, &item.spec))
         else {
             continue;
         };
         are_free = false;
-        if let Some(spec) = ports::released(service, &item.spec).filter(|_| holder.must_release) {
+        if let Some(spec) = ports::released(service, &item.spec).filter(|_| publisher.must_release)
+        {
             writes.push(Write::UpdateService(service.clone(), spec));
         }
     }

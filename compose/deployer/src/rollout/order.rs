@@ -8,9 +8,9 @@ use skep_proto::{
     swarmkit::container_spec::PullOptions,
 };
 
-use super::item::{Dependency, Item, PortHolder};
+use super::item::{Dependency, Item, PortPublisher};
 use crate::{
-    Refused, content::start_order, references::container, release::set_replicas, steps::service_of,
+    Refused, content::start_order, references::container, revision::set_replicas, steps::service_of,
 };
 
 /// Returns the services that a deployment applies, each after its dependencies, and with their
@@ -71,17 +71,19 @@ pub fn add_port_moves(items: &mut [Item], moves: &[(&str, &str)]) {
         items.iter().enumerate().map(|(at, item)| (item.name().to_owned(), at)).collect();
     let mut awaited: Vec<Vec<usize>> =
         items.iter().map(|item| item.after.iter().map(|after| after.item).collect()).collect();
-    for (taker, holder) in moves {
+    for (taker, publisher) in moves {
         let Some(&taker) = positions.get(*taker) else { continue };
         let mut must_release = false;
-        // A holder that is no item is pruned before all else.
-        if let Some(&holder) = positions.get(*holder) {
-            must_release = waits_for(&awaited, holder, taker);
+        // A publisher that is no item is pruned before all else.
+        if let Some(&publisher) = positions.get(*publisher) {
+            must_release = waits_for(&awaited, publisher, taker);
             if !must_release {
-                awaited[taker].push(holder);
+                awaited[taker].push(publisher);
             }
         }
-        items[taker].port_holders.push(PortHolder { name: (*holder).to_owned(), must_release });
+        items[taker]
+            .port_publishers
+            .push(PortPublisher { name: (*publisher).to_owned(), must_release });
     }
 }
 

@@ -50,7 +50,9 @@ fn waiting_for(item: &Item, items: &[Item]) -> String {
     }
     let awaited = item.after.iter().filter(|after| !items[after.item].has_reached(after));
     let mut names: Vec<String> = awaited.map(|after| items[after.item].name().to_owned()).collect();
-    names.extend(item.port_holders.iter().map(|holder| format!("a port of {}", holder.name)));
+    names.extend(
+        item.port_publishers.iter().map(|publisher| format!("a port of {}", publisher.name)),
+    );
     if names.is_empty() && item.is_held {
         names.push("the pre_start steps of the stack".to_owned());
     }

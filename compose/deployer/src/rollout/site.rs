@@ -15,7 +15,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct SiteWatch {
-    /// Whether a failure is the fault of this release.
+    /// Whether a failure is the fault of this revision.
     pub must_answer: bool,
     /// Whether it has failed the service.
     pub is_broken: bool,
@@ -43,7 +43,7 @@ impl SiteWatch {
         match site {
             SiteState::Fails(failure) if self.must_answer => {
                 self.is_broken = true;
-                State::Failed(format!("{failure}, and worked before this release"))
+                State::Failed(format!("{failure}, and worked before this revision"))
             }
             _ => State::Converged,
         }
@@ -58,7 +58,7 @@ mod tests {
     fn only_a_site_that_has_worked_and_keeps_failing_fails_its_service() {
         let fails = SiteState::Fails("shop.example.org answers 500".into());
         let failed =
-            State::Failed("shop.example.org answers 500, and worked before this release".into());
+            State::Failed("shop.example.org answers 500, and worked before this revision".into());
         for (must_answer, site, seconds, expected) in [
             (true, SiteState::Answers, 0, State::Converged),
             (true, SiteState::Unchecked, 0, State::Converged),

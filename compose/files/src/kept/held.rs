@@ -19,7 +19,7 @@ impl ComposeProject {
     /// the services for which they are all the same. A service may have the release of any
     /// deployment since the last that has worked, so `earlier` must have these, the newest first.
     /// `stored` has the stack's variables.
-    pub fn release_unchanged(
+    pub fn revision_unchanged(
         &self,
         files: &mut ProjectFiles,
         earlier: Vec<ProjectFiles>,

@@ -146,8 +146,8 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
     }
 
     let is_manager = state.engine().is_some_and(|engine| engine.swarm.control_available);
-    let holder = if is_manager { "this machine's Docker Engine" } else { "another program" };
-    let what = format!("{holder} uses TCP port {port}, the listen port of skepd");
+    let owner = if is_manager { "this machine's Docker Engine" } else { "another program" };
+    let what = format!("{owner} uses TCP port {port}, the listen port of skepd");
     if is_manager && port == DEFAULT_PORT && !state.is_taken(OTHER_PORT) {
         let advice = format!(
             "Without --listen, skepd uses port {OTHER_PORT}. Open it in the firewall for all nodes."

@@ -247,7 +247,7 @@ async fn platforms_of_nodes(connection: &Connection) -> BTreeSet<String> {
 }
 
 /// Lists the images whose update has failed, oldest first. Returns none under a stock leader, or
-/// one of an earlier release.
+/// one of an earlier revision.
 async fn failed_images(connection: &Connection) -> Result<Vec<String>, Failure> {
     let request = connection.request(ListImageUpdatesRequest {});
     let updates = match connection.maintenance().list_image_updates(request).await {

@@ -27,7 +27,7 @@ pub struct Partial<'p> {
 
 impl Partial<'_> {
     /// Lets edits of the kept `files` reach the services that are left out, and have no changes.
-    pub async fn release_unchanged(
+    pub async fn revision_unchanged(
         &self,
         connection: &Connection,
         stored: &StoredProject,
@@ -50,7 +50,7 @@ impl Partial<'_> {
         sharing
             .retain(|key| has_new_content && self.shares_content(key) || self.sees_new_code(key));
 
-        self.project.release_unchanged(files, earlier, &stored.variables());
+        self.project.revision_unchanged(files, earlier, &stored.variables());
         sharing.retain(|key| !files.held_services.contains(key));
         files.held_services.extend(sharing);
         Ok(())

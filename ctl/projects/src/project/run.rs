@@ -1,4 +1,4 @@
-//! `skep run`. In a project's folder, the task has the release that the file has for the service,
+//! `skep run`. In a project's folder, the task has the revision that the file has for the service,
 //! as in Compose. So a pipeline can migrate with its new image before it deploys that.
 
 use skep_compose::{
@@ -30,7 +30,7 @@ use crate::{
     stack::{RolloutOptions, backups, deployments, kept, list::services},
 };
 
-const HEADING: &str = "Release";
+const HEADING: &str = "Revision";
 
 /// Run a command in a new task with the image, secrets, networks and volumes of a service
 ///
@@ -46,13 +46,13 @@ const HEADING: &str = "Release";
   skep run --entrypoint ls shop_db -l /var/lib/postgresql")]
 pub struct Run {
     #[command(flatten)]
-    release: ReleaseOptions,
+    revision: RevisionOptions,
     #[command(flatten)]
     task: container::Run,
 }
 
 #[derive(Debug, clap::Args)]
-struct ReleaseOptions {
+struct RevisionOptions {
     /// Without asking, use values and files in place of those that others have deployed
     #[arg(long, help_heading = HEADING)]
     overwrite: bool,
@@ -72,14 +72,14 @@ impl Run {
     pub async fn run(self, session: Session) -> Result<(), Failure> {
         let find = async |task: &container::Run, session: &mut Session| {
             let (choice, key) = task.choice();
-            self.release.find(session, choice.search(), key).await
+            self.revision.find(session, choice.search(), key).await
         };
         self.task.run(session, find).await
     }
 }
 
-impl ReleaseOptions {
-    /// Returns the release that the folder's project has for a service. Returns `None` if that is
+impl RevisionOptions {
+    /// Returns the revision that the folder's project has for a service. Returns `None` if that is
     /// deployed, or if this is not the folder of a deployed project with such a service.
     async fn find(
         &self,
@@ -118,7 +118,7 @@ impl ReleaseOptions {
             && matches!(named::<Service>(&session.connection, &name).await, Ok(Some(_)))
         {
             eprintln!(
-                "Note: 'skep run {}' uses the deployed release in place of this folder's",
+                "Note: 'skep run {}' uses the deployed revision in place of this folder's",
                 one_line(&name)
             );
         }
@@ -175,11 +175,14 @@ impl ReleaseOptions {
             Some(ChangeAction::Keep) => return Ok(None),
             Some(ChangeAction::Create) => {}
             _ => eprintln!(
-                "Note: the command runs in the release of this folder, which is not deployed; 'skep run {}' uses the deployed one",
+                "Note: the command runs in the revision of this folder, which is not deployed; 'skep run {}' uses the deployed one",
                 one_line(&name)
             ),
         }
-        Ok(Some(Origin { service: Service { spec, ..Service::default() }, release: Some(request) }))
+        Ok(Some(Origin {
+            service: Service { spec, ..Service::default() },
+            revision: Some(request),
+        }))
     }
 }
 

@@ -83,7 +83,7 @@ impl Redeploy {
                 left_out = project.inactive_services();
                 if !held.is_empty() {
                     let text = format!(
-                        "'skep up' has left out {held}, whose release may differ from these files"
+                        "'skep up' has left out {held}, whose revision may differ from these files"
                     );
                     if prune {
                         let advice = "run 'skep up --remove-orphans' in the project's folder";

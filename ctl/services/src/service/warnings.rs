@@ -2,7 +2,7 @@
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_ctl_operations::cluster::is_leader_stock;
-use skep_deployer::{losses, release::older_image_warning};
+use skep_deployer::{losses, revision::older_image_warning};
 use skep_objects::{
     backups::BackupPolicy,
     https::https_route::removed_protection,

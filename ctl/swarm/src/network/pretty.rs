@@ -52,21 +52,21 @@ fn usage(page: &mut Page, usage: &NetworkUsage) {
     page.value(0, "Services", usage.services_total.to_string());
     page.value(0, "Tasks", usage.tasks_total.to_string());
     page.value(0, "Nodes", usage.nodes_total.to_string());
-    if usage.holders.is_empty() {
+    if usage.assignees.is_empty() {
         return;
     }
 
     page.heading(0, "Holders");
-    for holder in &usage.holders {
-        let place = match holder.hostname.as_str() {
+    for assignee in &usage.assignees {
+        let place = match assignee.hostname.as_str() {
             "" => String::new(),
             hostname => format!(" on {hostname}"),
         };
-        let name = if holder.name.is_empty() { &holder.id } else { &holder.name };
-        let text = format!("{} {name}{place}", usage::kind(holder.kind()));
-        page.row(&holder.address, text);
+        let name = if assignee.name.is_empty() { &assignee.id } else { &assignee.name };
+        let text = format!("{} {name}{place}", usage::kind(assignee.kind()));
+        page.row(&assignee.address, text);
     }
-    let left = usage.holders_total.saturating_sub(usage.holders.len() as u64);
+    let left = usage.assignees_total.saturating_sub(usage.assignees.len() as u64);
     if left > 0 {
         page.row("…", format!("and {left} more"));
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skep_ctl_base::{connect::Connection, errors::Failure};
-use skep_proto::skep::{AddressHolder, AddressHolderKind, NetworkUsage, NetworkUsageRequest};
+use skep_proto::skep::{AddressAssignee, AddressAssigneeKind, NetworkUsage, NetworkUsageRequest};
 use tonic::Code;
 
 /// Fetches the usage of these networks, by ID. Returns `None` if the leader does not support the
@@ -12,9 +12,9 @@ use tonic::Code;
 pub async fn of(
     connection: &Connection,
     network_ids: Vec<String>,
-    holders: bool,
+    assignees: bool,
 ) -> Result<Option<BTreeMap<String, NetworkUsage>>, Failure> {
-    match ask(connection, NetworkUsageRequest { network_ids, holders }).await {
+    match ask(connection, NetworkUsageRequest { network_ids, assignees }).await {
         Ok(usage) => Ok(Some(usage)),
         Err(status) if status.code() == Code::Unimplemented => Ok(None),
         Err(status) => Err(Failure::call("read the usage of networks")(status)),
@@ -38,8 +38,8 @@ async fn ask(
     Ok(networks.into_iter().map(|usage| (usage.network_id.clone(), usage)).collect())
 }
 
-/// Converts the usage to JSON for `inspect`. With `holders`, includes what holds each address.
-pub fn value(usage: &NetworkUsage, holders: bool) -> Value {
+/// Converts the usage to JSON for `inspect`. With `assignees`, includes what holds each address.
+pub fn value(usage: &NetworkUsage, assignees: bool) -> Value {
     let subnets: Vec<Value> = usage
         .subnets
         .iter()
@@ -62,33 +62,33 @@ pub fn value(usage: &NetworkUsage, holders: bool) -> Value {
         "Nodes": usage.nodes_total,
         "Waits": usage.waits,
     });
-    if holders {
-        value["Holders"] = usage.holders.iter().map(holder).collect();
-        value["HoldersTotal"] = usage.holders_total.into();
+    if assignees {
+        value["Holders"] = usage.assignees.iter().map(assignee).collect();
+        value["HoldersTotal"] = usage.assignees_total.into();
     }
     value
 }
 
-fn holder(holder: &AddressHolder) -> Value {
+fn assignee(assignee: &AddressAssignee) -> Value {
     json!({
-        "Address": holder.address,
-        "Kind": kind(holder.kind()),
-        "ID": holder.id,
-        "Name": holder.name,
-        "NodeID": holder.node_id,
-        "Hostname": holder.hostname,
+        "Address": assignee.address,
+        "Kind": kind(assignee.kind()),
+        "ID": assignee.id,
+        "Name": assignee.name,
+        "NodeID": assignee.node_id,
+        "Hostname": assignee.hostname,
     })
 }
 
-/// Returns the name of a kind of address holder.
-pub fn kind(kind: AddressHolderKind) -> &'static str {
+/// Returns the name of a kind of address assignee.
+pub fn kind(kind: AddressAssigneeKind) -> &'static str {
     match kind {
-        AddressHolderKind::Unspecified => "unknown",
-        AddressHolderKind::Gateway => "gateway",
-        AddressHolderKind::Reserved => "reserved",
-        AddressHolderKind::Service => "service",
-        AddressHolderKind::Task => "task",
-        AddressHolderKind::Container => "container",
-        AddressHolderKind::Node => "node",
+        AddressAssigneeKind::Unspecified => "unknown",
+        AddressAssigneeKind::Gateway => "gateway",
+        AddressAssigneeKind::Reserved => "reserved",
+        AddressAssigneeKind::Service => "service",
+        AddressAssigneeKind::Task => "task",
+        AddressAssigneeKind::Container => "container",
+        AddressAssigneeKind::Node => "node",
     }
 }

@@ -170,13 +170,13 @@ mod tests {
 
     #[test]
     fn nodes_that_do_not_renew_are_found() {
-        let holder = |sample: Sample, name: &str, pem: Vec<u8>| {
+        let with_node = |sample: Sample, name: &str, pem: Vec<u8>| {
             let certificate = Some(Issued { certificate: pem.into(), ..Default::default() });
             sample.worker(name).last_node(|node| node.certificate = certificate)
         };
-        let sample = holder(Sample::default(), "fresh", pem(2030));
-        let sample = holder(sample, "overdue", pem(2027));
-        let inventory = holder(sample, "silent", Vec::new()).inventory();
+        let sample = with_node(Sample::default(), "fresh", pem(2030));
+        let sample = with_node(sample, "overdue", pem(2027));
+        let inventory = with_node(sample, "silent", Vec::new()).inventory();
         let expected =
             ["node-certificate Warning: id-overdue", "node-certificate Unchecked: id-silent"];
         assert_eq!(brief(&nodes(&inventory)), expected);

@@ -33,8 +33,8 @@ pub fn network_usage(
     let usage = |id: &String| {
         let nothing = NetworkUsage { network_id: id.clone(), ..NetworkUsage::default() };
         let mut usage = world.usages.get(id).cloned().unwrap_or(nothing);
-        if !request.holders {
-            usage.holders.clear();
+        if !request.assignees {
+            usage.assignees.clear();
         }
         usage
     };

@@ -11,7 +11,7 @@ use skep_node::daemon::{JoinOptions, State};
 use skep_objects::cluster;
 use skep_proto::swarmkit::{GlobalService, JoinTokens, service_spec::Mode};
 
-use self::rules::{Holder, Pair};
+use self::rules::{Incumbent, Pair};
 use crate::{
     Plan, Simulation, Violation,
     operator::{
@@ -37,7 +37,7 @@ struct History<'a> {
     rng: StdRng,
     pair: Pair,
     /// Set while one of the two machines answers, and so must keep the identity.
-    holder: Option<Holder>,
+    incumbent: Option<Incumbent>,
 }
 
 pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
@@ -48,7 +48,7 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
     // Nobody is there to hear two copies of the only manager.
     let can_be_silent = plan.managers > 1 || !is_manager;
     let is_silent = can_be_silent && rng.random_bool(0.35);
-    let mut history = History { simulation, rng, pair, holder: None };
+    let mut history = History { simulation, rng, pair, incumbent: None };
     if is_silent { history.original_is_silent() } else { history.original_answers() }
 }
 
@@ -80,7 +80,7 @@ fn copy_amid_operations(
 impl History<'_> {
     fn original_answers(&mut self) -> Result<(), Violation> {
         let Pair { original, clone, .. } = self.pair;
-        self.holder = Some(Holder::new(self.world(), &self.pair, original)?);
+        self.incumbent = Some(Incumbent::new(self.world(), &self.pair, original)?);
 
         // Behind a firewall, the clone of a manager learns of the original only from the leader.
         let has_other_managers = self.managers().count() > 1;
@@ -120,7 +120,7 @@ impl History<'_> {
         self.run_until("moves", VERDICT_TIMEOUT, |world, pair| pair.check_at(world, clone))?;
 
         self.run_for(returns_at.saturating_sub(self.world().now()))?;
-        self.holder = Some(Holder::new(self.world(), &self.pair, clone)?);
+        self.incumbent = Some(Incumbent::new(self.world(), &self.pair, clone)?);
         self.run_until("one_machine", VERDICT_TIMEOUT, |world, pair| {
             pair.check_named(world, original)?;
             rules::check_no_tasks(&world.machines[original])
@@ -178,7 +178,7 @@ impl History<'_> {
         let Pair { original, clone, .. } = self.pair;
         // The others keep their quorum.
         self.run_for(Duration::from_secs(15))?;
-        self.holder = None;
+        self.incumbent = None;
         let outage = Duration::from_secs(pick(&mut self.rng, &[3, 40]));
         let until = self.world().now() + outage;
         self.simulation.faults.power_off(&mut self.simulation.world, original, until);
@@ -190,7 +190,7 @@ impl History<'_> {
         rules::check_no_tasks(&self.world().machines[clone])?;
         self.run_until("returns", VERDICT_TIMEOUT, |world, pair| pair.check_at(world, original))?;
         self.run_for(Duration::from_secs(15))?;
-        self.holder = Some(Holder::new(self.world(), &self.pair, original)?);
+        self.incumbent = Some(Incumbent::new(self.world(), &self.pair, original)?);
         Ok(())
     }
 
@@ -248,8 +248,8 @@ impl History<'_> {
         while world.now() < end {
             faults.step(world);
             world.step()?;
-            if let Some(holder) = &self.holder {
-                holder.check(world, &self.pair)?;
+            if let Some(incumbent) = &self.incumbent {
+                incumbent.check(world, &self.pair)?;
             }
         }
         Ok(())

@@ -82,7 +82,7 @@ impl Pair {
 }
 
 /// The machine that has the identity, and what it had when the other one appeared.
-pub struct Holder {
+pub struct Incumbent {
     host: HostId,
     tasks: BTreeSet<TaskId>,
     seat: Option<(u64, String)>,
@@ -90,10 +90,10 @@ pub struct Holder {
     others_tasks: BTreeSet<TaskId>,
 }
 
-impl Holder {
-    pub fn new(world: &World, pair: &Pair, host: HostId) -> Result<Holder, Violation> {
+impl Incumbent {
+    pub fn new(world: &World, pair: &Pair, host: HostId) -> Result<Incumbent, Violation> {
         pair.check_at(world, host).map_err(|what| violation!("undisturbed: {what}"))?;
-        Ok(Holder {
+        Ok(Incumbent {
             host,
             tasks: running_tasks(&world.machines[host]),
             seat: pair.seat(world).flatten(),

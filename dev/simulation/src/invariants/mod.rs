@@ -12,6 +12,7 @@ pub mod cleanup;
 mod cluster_volumes;
 pub mod convergence;
 mod data_groups;
+mod deployed_revisions;
 mod durability;
 pub mod healing;
 mod https;
@@ -21,7 +22,6 @@ mod liveness;
 mod node_addresses;
 mod placement;
 mod quorum_margin;
-mod releases;
 mod replicas;
 mod revisions;
 mod schedules;
@@ -52,7 +52,7 @@ pub struct Invariants {
     https: https::Https,
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
-    releases: releases::Releases,
+    deployed_revisions: deployed_revisions::Revisions,
     secrets: secrets::Secrets,
     slots: slots::Slots,
     leaving: leaving::Leaving,
@@ -80,7 +80,7 @@ impl Invariants {
                     self.restored_tasks.extend(new.all::<Task>().map(|task| task.id.clone()));
                     (self.leaving, self.schedules, self.sticky, self.data_groups) =
                         Default::default();
-                    self.releases = Default::default();
+                    self.deployed_revisions = Default::default();
                 }
                 Some((old, _)) if old.version() != new.version() => {
                     self.check_change(world, &old, new)?;
@@ -104,7 +104,7 @@ impl Invariants {
         named("durability", durability::check_change(change))?;
         access::check(change)?;
         named("liveness", self.liveness.check(change))?;
-        named("releases", self.releases.check(change))?;
+        named("deployed revisions", self.deployed_revisions.check(change))?;
         named("slots", self.slots.check(change))?;
         named("stops", stops::check(change))?;
         named("addresses", addresses::check(change))?;

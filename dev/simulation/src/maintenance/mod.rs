@@ -46,7 +46,7 @@ struct History<'s> {
     simulation: &'s mut Simulation,
     computers: Vec<Computer>,
     rules: Rules,
-    releases: u32,
+    revisions: u32,
     rng: StdRng,
 }
 
@@ -54,7 +54,7 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
     let computers = computers::pair(simulation, plan.managers)?;
     let rules = Rules::new(plan.faults.is_empty());
     let mut history =
-        History { simulation, computers, rules, releases: 0, rng: plan.rng("maintenance") };
+        History { simulation, computers, rules, revisions: 0, rng: plan.rng("maintenance") };
     history.set_up()?;
 
     timeline::record("phase", "new images, reboots and faults");
@@ -63,7 +63,7 @@ pub fn run(simulation: &mut Simulation, plan: &Plan) -> Result<(), Violation> {
     let end = world.now() + plan.duration;
     while history.simulation.world.now() < end {
         if history.rng.random_bool(TICK.div_duration_f64(plan.duration) * 4.0) {
-            history.release();
+            history.revision();
         }
         history.tick()?;
     }
@@ -88,9 +88,9 @@ fn tag(service: &str) -> String {
     format!("{}.example.org/app:1", service.replace('_', "-"))
 }
 
-fn digest(release: u32, is_bad: bool) -> String {
+fn digest(revision: u32, is_bad: bool) -> String {
     let start = if is_bad { CRASHING_DIGEST } else { "sha256:600d" };
-    format!("{start}{release:060}")
+    format!("{start}{revision:060}")
 }
 
 fn spec(name: &str) -> ServiceSpec {
@@ -149,10 +149,10 @@ impl History<'_> {
     }
 
     /// Moves a tag to a new image, or takes its registry down until the next one.
-    fn release(&mut self) {
-        self.releases += 1;
+    fn revision(&mut self) {
+        self.revisions += 1;
         let tag = tag(pick(&mut self.rng, &SERVICES));
-        let digest = digest(self.releases, self.rng.random_bool(0.4));
+        let digest = digest(self.revisions, self.rng.random_bool(0.4));
         let mut registry = self.simulation.world.registry.0.lock();
         if self.rng.random_bool(0.1) {
             timeline::record("registry", format_args!("{tag} is down"));

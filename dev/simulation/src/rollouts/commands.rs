@@ -14,7 +14,7 @@ use skep_records::revision;
 
 use super::{
     observed::Observed,
-    service::{Features, Release},
+    service::{Features, Revision},
 };
 use crate::{
     operator::{
@@ -27,10 +27,10 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Command {
-    Update(Release),
-    /// A release with another port, which canaries do not allow.
+    Update(Revision),
+    /// A revision with another port, which canaries do not allow.
     UpdateWithPort,
-    /// A release as a stack, with a deadline that is shorter than the drain delay. With canaries
+    /// A revision as a stack, with a deadline that is shorter than the drain delay. With canaries
     /// it has another port, and must be refused.
     Deploy,
     Label,
@@ -54,9 +54,9 @@ impl Command {
         rng: &mut StdRng,
     ) -> Command {
         // People try again after a failure.
-        let bad_release = Command::Update(Release::Unhealthy);
-        if (last == Some(bad_release) || last == Some(Command::Outage)) && rng.random() {
-            return pick(rng, &[bad_release, Command::Label]);
+        let bad_revision = Command::Update(Revision::Unhealthy);
+        if (last == Some(bad_revision) || last == Some(Command::Outage)) && rng.random() {
+            return pick(rng, &[bad_revision, Command::Label]);
         }
         let is_healthy = last.is_none();
         let revisions = revision::numbers(&now.tables, &now.service.id);
@@ -64,10 +64,10 @@ impl Command {
         let restarts = features.restart.condition() != RestartCondition::None;
         loop {
             return match rng.random_range(0..22) {
-                0..=5 => Command::Update(pick(rng, &Release::ALL)),
-                6..=7 => bad_release,
+                0..=5 => Command::Update(pick(rng, &Revision::ALL)),
+                6..=7 => bad_revision,
                 8 => Command::UpdateWithPort,
-                9 if is_healthy && now.release() == Release::Fast => Command::Deploy,
+                9 if is_healthy && now.revision() == Revision::Fast => Command::Deploy,
                 10..=11 => Command::Label,
                 12 if !features.is_global => Command::Scale(pick(rng, &[0, 1, 2, 2, 3, 3])),
                 13..=15 if now.service.previous_spec.is_some() => Command::RollBack,
@@ -94,14 +94,14 @@ impl Command {
             |change: &dyn Fn(&mut ServiceSpec)| Call::update_service(&what, service, change);
 
         Some(match self {
-            Command::Update(release) => update(&|spec| features.release(spec, release, number)),
+            Command::Update(revision) => update(&|spec| features.revision(spec, revision, number)),
             Command::UpdateWithPort => update(&|spec| {
-                features.release(spec, Release::Fast, number);
+                features.revision(spec, Revision::Fast, number);
                 change_port(spec);
             }),
             Command::Deploy => {
                 let mut spec = service.spec.clone()?;
-                features.release(&mut spec, Release::Fast, number);
+                features.revision(&mut spec, Revision::Fast, number);
                 if features.canary.is_some() {
                     change_port(&mut spec);
                 }

@@ -12,7 +12,7 @@ use super::{
     COMMANDS, SETTLE_TIMEOUT,
     commands::deployment,
     observed::Observed,
-    service::{Features, Release},
+    service::{Features, Revision},
 };
 use crate::{
     Simulation, Violation,
@@ -56,7 +56,7 @@ impl Simulation {
         // With the short monitor time, the crashing spec becomes the last good one.
         let monitor = Duration::from_millis(pick(rng, &[100, 2000]));
         let call = Call::update_service("crash loop", &Observed::of(&self.world).service, |spec| {
-            features.release(spec, Release::Crashing, COMMANDS + 1);
+            features.revision(spec, Revision::Crashing, COMMANDS + 1);
             let update = spec.update.get_or_insert_default();
             update.set_failure_action(FailureAction::Continue);
             update.monitor = monitor.try_into().ok();
@@ -70,7 +70,7 @@ impl Simulation {
 
 fn correction(features: &Features, now: &Observed, rng: &mut StdRng) -> Call {
     let mut spec = now.service.spec.clone().unwrap_or_default();
-    features.release(&mut spec, pick(rng, &[Release::Fast, Release::Slow]), COMMANDS + 2);
+    features.revision(&mut spec, pick(rng, &[Revision::Fast, Revision::Slow]), COMMANDS + 2);
     spec.update.get_or_insert_default().failure_action = features.update.failure_action;
     if rng.random() {
         Call::new("deploy the correction", Request::Deploy(Box::new(deployment(spec))))

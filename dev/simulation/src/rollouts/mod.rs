@@ -46,12 +46,12 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     let created = simulation.send(Call::new("create", Request::CreateService(spec)))?;
     created.map_err(|status| violation!("setup: {status}"))?;
     let mut episode = Episode::new(features, simulation.settle()?);
-    let mut first_releases =
-        SLOW_STOP_THEN_CRASH.into_iter().filter(|_| features.begins_with_releases);
+    let mut first_revisions =
+        SLOW_STOP_THEN_CRASH.into_iter().filter(|_| features.begins_with_revisions);
     for number in 1..=COMMANDS {
         let now = Observed::of(&simulation.world);
-        let command = match first_releases.next() {
-            Some(release) => Command::Update(release),
+        let command = match first_revisions.next() {
+            Some(revision) => Command::Update(revision),
             None => Command::random(&features, &now, episode.commands.last().copied(), &mut rng),
         };
         simulation.execute(command, number, &now, &mut episode)?;

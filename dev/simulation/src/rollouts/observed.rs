@@ -8,7 +8,7 @@ use skep_proto::swarmkit::{
 };
 use skep_store::View;
 
-use super::service::Release;
+use super::service::Revision;
 use crate::{
     invariants::change::{image, mode, state, task_spec},
     world::World,
@@ -18,7 +18,7 @@ use crate::{
 pub struct Observed {
     pub tables: View,
     pub service: Arc<Service>,
-    /// The image of each running task whose release works, by the task's ID.
+    /// The image of each running task whose revision works, by the task's ID.
     pub serving: BTreeMap<String, String>,
     /// How many tasks there should be.
     pub wanted: usize,
@@ -52,8 +52,8 @@ impl Observed {
         image(task_spec(&self.service))
     }
 
-    pub fn release(&self) -> Release {
-        Release::of(task_spec(&self.service))
+    pub fn revision(&self) -> Revision {
+        Revision::of(task_spec(&self.service))
     }
 
     pub fn state(&self) -> UpdateState {
@@ -69,10 +69,10 @@ impl Observed {
         self.serving.values().filter(|image| *image == self.image()).count()
     }
 
-    /// Returns whether the service is as its spec says: its release works, it has no canary and no
+    /// Returns whether the service is as its spec says: its revision works, it has no canary and no
     /// unfinished update, and exactly the wanted number of tasks serve, all with the spec's image.
     pub fn is_healthy(&self) -> bool {
-        self.release().works()
+        self.revision().works()
             && !self.has_canary()
             && [self.updated(), self.serving.len()] == [self.wanted; 2]
             && matches!(
@@ -89,22 +89,22 @@ impl Observed {
         };
         let is_updating =
             matches!(self.state(), UpdateState::Updating | UpdateState::RollbackStarted);
-        is_updating && (self.release() != Release::TooLarge || self.has_canary())
+        is_updating && (self.revision() != Revision::TooLarge || self.has_canary())
             || self.tables.all::<Task>().filter(|task| works(task)).any(is_in_transition)
     }
 }
 
 fn works(task: &Task) -> bool {
-    Release::of(task.spec.as_deref()).works()
+    Revision::of(task.spec.as_deref()).works()
 }
 
 impl std::fmt::Display for Observed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let message = self.service.update_status.as_ref().map_or("", |status| &status.message);
-        let (image, release, serving) = (self.image(), self.release(), self.serving.values());
+        let (image, revision, serving) = (self.image(), self.revision(), self.serving.values());
         write!(
             f,
-            "{} of {image} ({release:?}) are wanted, {serving:?} serve: {message}",
+            "{} of {image} ({revision:?}) are wanted, {serving:?} serve: {message}",
             self.wanted
         )
     }

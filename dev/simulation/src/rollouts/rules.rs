@@ -14,7 +14,7 @@ use skep_proto::{
 use super::{
     commands::Command,
     observed::Observed,
-    service::{Features, Promotion, Release},
+    service::{Features, Promotion, Revision},
 };
 use crate::Violation;
 
@@ -32,9 +32,9 @@ type Rule = fn(&Episode, &Observed) -> bool;
 
 const RULES: [(&str, Rule); 9] = [
     ("restored", Episode::a_working_spec_runs_in_every_slot),
-    ("untouched", Episode::a_release_that_cannot_start_stops_nothing),
-    ("damage", Episode::bad_releases_do_not_add_up),
-    ("failure_action", Episode::a_bad_release_ends_by_its_failure_action),
+    ("untouched", Episode::a_revision_that_cannot_start_stops_nothing),
+    ("damage", Episode::bad_revisions_do_not_add_up),
+    ("failure_action", Episode::a_bad_revision_ends_by_its_failure_action),
     ("way_back", Episode::a_rollback_leads_to_the_last_healthy_image),
     ("gate", Episode::a_canary_passes_only_on_evidence),
     ("preview", Episode::the_dry_run_has_said_what_happens),
@@ -60,7 +60,7 @@ impl Episode {
     }
 
     fn a_working_spec_runs_in_every_slot(&self, now: &Observed) -> bool {
-        if !now.release().works() {
+        if !now.revision().works() {
             true
         } else if now.has_canary() {
             now.updated() >= now.wanted.min(1) || self.commands.contains(&Command::ToggleDrain)
@@ -69,13 +69,13 @@ impl Episode {
         }
     }
 
-    fn a_release_that_cannot_start_stops_nothing(&self, now: &Observed) -> bool {
+    fn a_revision_that_cannot_start_stops_nothing(&self, now: &Observed) -> bool {
         use Command::{Abort, Label, Update};
-        !self.has_only(&[Update(Release::Missing), Update(Release::TooLarge), Label, Abort])
+        !self.has_only(&[Update(Revision::Missing), Update(Revision::TooLarge), Label, Abort])
             || now.serving == self.healthy.serving
     }
 
-    fn bad_releases_do_not_add_up(&self, now: &Observed) -> bool {
+    fn bad_revisions_do_not_add_up(&self, now: &Observed) -> bool {
         use Command::{Label, Update};
         let Features { update, canary, .. } = self.features;
         let lost_max = match update.parallelism {
@@ -86,13 +86,13 @@ impl Episode {
             }
             _ => now.wanted,
         };
-        !self.has_only(&[Update(Release::Missing), Update(Release::Unhealthy), Label])
+        !self.has_only(&[Update(Revision::Missing), Update(Revision::Unhealthy), Label])
             || now.serving.len() + lost_max >= now.wanted
     }
 
-    fn a_bad_release_ends_by_its_failure_action(&self, now: &Observed) -> bool {
+    fn a_bad_revision_ends_by_its_failure_action(&self, now: &Observed) -> bool {
         let is_bad =
-            matches!(self.commands[..], [Command::Update(Release::Missing | Release::Unhealthy)]);
+            matches!(self.commands[..], [Command::Update(Revision::Missing | Revision::Unhealthy)]);
         match self.features.update.failure_action() {
             _ if !is_bad || now.wanted == 0 => true,
             FailureAction::Pause => now.state() == UpdateState::Paused,
@@ -106,7 +106,7 @@ impl Episode {
         let must_be_back = match &self.commands[..] {
             [Command::Update(_), Command::RollBack] => true,
             [
-                Command::Update(Release::Missing | Release::Unhealthy),
+                Command::Update(Revision::Missing | Revision::Unhealthy),
                 Command::Label | Command::Scale(1..),
                 Command::RollBack,
             ] => {
@@ -120,15 +120,15 @@ impl Episode {
     }
 
     fn a_canary_passes_only_on_evidence(&self, now: &Observed) -> bool {
-        let (release, is_promoted) = match self.commands[..] {
-            [Command::Update(release)] => (release, false),
-            [Command::Update(release), Command::Promote] => (release, true),
+        let (revision, is_promoted) = match self.commands[..] {
+            [Command::Update(revision)] => (revision, false),
+            [Command::Update(revision), Command::Promote] => (revision, true),
             _ => return true,
         };
         let must_pass = match self.features.canary.filter(|_| now.wanted > 0) {
             None => return true,
-            Some(Promotion::Operator) => release.works() && is_promoted,
-            Some(Promotion::Time) => release.works(),
+            Some(Promotion::Operator) => revision.works() && is_promoted,
+            Some(Promotion::Time) => revision.works(),
             Some(Promotion::QueryWithoutData) => false,
         };
         must_pass == (now.image() != self.healthy.image() && !now.has_canary())
@@ -156,7 +156,7 @@ impl Episode {
         };
         let reported = convergence::assess(&observed, Operation::Rollback).convergence;
         // A task that crashes looks healthy for a second.
-        now.release() == Release::Crashing
+        now.revision() == Revision::Crashing
             || now.wanted == 0
             || matches!(reported, Convergence::Converged { .. }) == now.is_healthy()
     }

@@ -1,4 +1,4 @@
-//! The service of a rollout history: a random combination of features, and its releases.
+//! The service of a rollout history: a random combination of features, and its revisions.
 
 use std::time::Duration;
 
@@ -24,12 +24,12 @@ pub const NAME: &str = "shop_web";
 
 /// The behaviour of the tasks of a spec.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Release {
+pub enum Revision {
     Fast,
     Slow,
     /// The image cannot be pulled.
     Missing,
-    /// A release that needs more memory than any node has.
+    /// A revision that needs more memory than any node has.
     TooLarge,
     /// The health check never passes.
     Unhealthy,
@@ -37,35 +37,36 @@ pub enum Release {
     Crashing,
 }
 
-impl Release {
-    pub const ALL: [Release; 6] =
+impl Revision {
+    pub const ALL: [Revision; 6] =
         [Self::Fast, Self::Slow, Self::Missing, Self::TooLarge, Self::Unhealthy, Self::Crashing];
 
-    pub fn of(spec: Option<&TaskSpec>) -> Release {
+    pub fn of(spec: Option<&TaskSpec>) -> Revision {
         let script = &container(spec).expect("it runs containers").labels[script::LABEL];
-        let found = Release::ALL.into_iter().find(|release| release.script() == script);
-        found.expect("each spec is that of a release")
+        let found = Revision::ALL.into_iter().find(|revision| revision.script() == script);
+        found.expect("each spec is that of a revision")
     }
 
     pub fn works(self) -> bool {
-        matches!(self, Release::Fast | Release::Slow)
+        matches!(self, Revision::Fast | Revision::Slow)
     }
 
     fn script(self) -> &'static str {
         match self {
-            Release::Fast => WORKING_SCRIPTS[0],
-            Release::Slow => "prepare=1500ms start=500ms stop=3s jitter=0.3",
-            Release::Missing => "prepare=500ms fail=prepare",
-            Release::TooLarge => "start=1ms",
-            Release::Unhealthy => "start=500ms fail=start",
-            Release::Crashing => "run=1s exit=1",
+            Revision::Fast => WORKING_SCRIPTS[0],
+            Revision::Slow => "prepare=1500ms start=500ms stop=3s jitter=0.3",
+            Revision::Missing => "prepare=500ms fail=prepare",
+            Revision::TooLarge => "start=1ms",
+            Revision::Unhealthy => "start=500ms fail=start",
+            Revision::Crashing => "run=1s exit=1",
         }
     }
 }
 
-/// Releases that chance would rarely put in this order. The first one is still stopping when the
+/// Revisions that chance would rarely put in this order. The first one is still stopping when the
 /// second one has run for its monitor time.
-pub const SLOW_STOP_THEN_CRASH: [Release; 3] = [Release::Slow, Release::Fast, Release::Crashing];
+pub const SLOW_STOP_THEN_CRASH: [Revision; 3] =
+    [Revision::Slow, Revision::Fast, Revision::Crashing];
 
 /// Why a node has room for only one task.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -90,7 +91,7 @@ pub struct Features {
     pub is_sticky: bool,
     has_drain_delay: bool,
     /// Whether the history begins with [`SLOW_STOP_THEN_CRASH`].
-    pub begins_with_releases: bool,
+    pub begins_with_revisions: bool,
     pub update: UpdateConfig,
     pub restart: RestartPolicy,
     pub exclusive: Option<Exclusive>,
@@ -111,12 +112,12 @@ impl Features {
         ];
         // With start-first, both tasks need room.
         let stops_first = update.order() == UpdateOrder::StopFirst;
-        let begins_with_releases = rng.random_bool(0.2);
+        let begins_with_revisions = rng.random_bool(0.2);
         Features {
             is_global,
-            begins_with_releases,
+            begins_with_revisions,
             is_sticky: stops_first && !is_global && rng.random_bool(0.3),
-            has_drain_delay: rng.random_bool(if begins_with_releases { 0.8 } else { 0.25 }),
+            has_drain_delay: rng.random_bool(if begins_with_revisions { 0.8 } else { 0.25 }),
             update,
             restart: RestartPolicy {
                 condition: pick(rng, &[Any, Any, OnFailure, RestartCondition::None]).into(),
@@ -178,17 +179,17 @@ impl Features {
             }
         }
 
-        self.release(&mut spec, Release::Fast, 0);
+        self.revision(&mut spec, Revision::Fast, 0);
         spec
     }
 
     /// Gives a spec the image with this number.
-    pub fn release(&self, spec: &mut ServiceSpec, release: Release, number: u32) {
-        specs::set_image(spec, number, release.script());
+    pub fn revision(&self, spec: &mut ServiceSpec, revision: Revision, number: u32) {
+        specs::set_image(spec, number, revision.script());
         let resources = spec.task.get_or_insert_default().resources.get_or_insert_default();
         resources.reservations.get_or_insert_default().memory_bytes =
-            match (release, self.exclusive) {
-                (Release::TooLarge, _) => 2 * MEMORY_BYTES,
+            match (revision, self.exclusive) {
+                (Revision::TooLarge, _) => 2 * MEMORY_BYTES,
                 (_, Some(Exclusive::Memory)) => MEMORY_BYTES,
                 _ => 0,
             };

@@ -1,4 +1,4 @@
-//! Changes the files in the volumes of a stack, as `skep_deployer::release::files` decides.
+//! Changes the files in the volumes of a stack, as `skep_deployer::revision::files` decides.
 //!
 //! Before a deployment changes a service:
 //!
@@ -6,7 +6,7 @@
 //! 2. Store which services see a change, so that the next leader restarts them too.
 //! 3. Change the files, and store that this is done.
 //!
-//! At other times, volumes follow the releases that their services have returned to. Services that
+//! At other times, volumes follow the revisions that their services have returned to. Services that
 //! share such a volume go back with it.
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use skep_deployer::{
     Refused,
     content::listed,
     history::{History, is_rollback, is_unfinished},
-    release::{
+    revision::{
         files::{self, Running, Step},
         shared_code::{self, Reversal},
     },
@@ -32,7 +32,7 @@ use tracing::{debug, info, warn};
 
 use crate::{Deployer, stop::may_run};
 
-/// The timeout for merging a release's files into a volume. A node that hangs holds the stack's
+/// The timeout for merging a revision's files into a volume. A node that hangs holds the stack's
 /// lock for this long.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a deployment waits for a volume, which may be locked by a backup or be on a rebooting
@@ -49,7 +49,7 @@ pub(crate) enum NoFiles {
     Failed(String),
 }
 
-/// A deployment, its releases, and what it has yet to do with files.
+/// A deployment, its revisions, and what it has yet to do with files.
 struct Pending {
     deployment: Deployment,
     services: Vec<StackService>,
@@ -152,8 +152,8 @@ impl Deployer {
         self.store.update(write).await.map_err(|_| NoFiles::Later)
     }
 
-    /// Gives the volumes the files of the releases that run. Returns whether to try again later.
-    pub(crate) async fn follow_releases(&self, stack: &str, running: Running) -> bool {
+    /// Gives the volumes the files of the revisions that run. Returns whether to try again later.
+    pub(crate) async fn follow_revisions(&self, stack: &str, running: Running) -> bool {
         let Some(volumes) = &self.volumes else { return false };
         let due = files::due(&self.store.view(), stack, running);
         let due =
@@ -165,16 +165,16 @@ impl Deployer {
             let volume = &step.wanted.volume;
             match merge(volumes, &step, options).await {
                 Ok(merged) => {
-                    info!(stack, volume, "a volume has got the files of the release that runs");
+                    info!(stack, volume, "a volume has got the files of the revision that runs");
                     for warning in left_out(&step.wanted, &merged) {
-                        warn!(stack, warning, "a volume keeps files of another release");
+                        warn!(stack, warning, "a volume keeps files of another revision");
                     }
                 }
                 Err(VolumeError::Interrupted(_) | VolumeError::OutcomeUnknown(_)) => {
                     must_retry = true
                 }
                 Err(error) => {
-                    warn!(stack, volume, %error, "a volume keeps files of another release")
+                    warn!(stack, volume, %error, "a volume keeps files of another revision")
                 }
             }
         }
@@ -186,7 +186,7 @@ impl Deployer {
     async fn revert_sharing_services(&self, stack: &str, running: Running) -> bool {
         let find = |tables: &Tables| {
             shared_code::reversals(tables, stack, running)
-                .inspect_err(|error| debug!(stack, %error, "cannot read the releases of a stack"))
+                .inspect_err(|error| debug!(stack, %error, "cannot read the revisions of a stack"))
                 .unwrap_or_default()
         };
         if find(&self.store.view()).is_empty() {
@@ -211,13 +211,13 @@ impl Deployer {
     }
 }
 
-/// Merges a release's files into a volume. Every transient failure is returned as `Interrupted`.
+/// Merges a revision's files into a volume. Every transient failure is returned as `Interrupted`.
 async fn merge(
     volumes: &Volumes,
     step: &Step,
     options: MergeOptions,
 ) -> Result<MergedFiles, VolumeError> {
-    let merging = volumes.merge_release(step.wanted.clone(), &step.forced, options);
+    let merging = volumes.merge_revision(step.wanted.clone(), &step.forced, options);
     match timeout(MERGE_TIMEOUT, merging).await {
         Ok(Err(error))
             if active_operation(&volumes.store.view(), &step.wanted.volume).is_some() =>
@@ -252,7 +252,7 @@ fn changed(list: &VolumeFiles, merged: &MergedFiles) -> Vec<String> {
 fn left_out(list: &VolumeFiles, merged: &MergedFiles) -> Vec<String> {
     let causes = [
         (&merged.conflicts, "a task has changed it"),
-        (&merged.unavailable, "its node does not have the content of this release"),
+        (&merged.unavailable, "its node does not have the content of this revision"),
     ];
     let left = causes.into_iter().filter(|(paths, _)| !paths.is_empty());
     left.map(|(paths, why)| format!("volume {} keeps {}: {why}", list.volume, named(list, paths)))

@@ -5,8 +5,8 @@
 //! 2. `run` has a controller for each stack, which takes its deployments in turn, step by step.
 //! 3. `apply` makes the writes of each step. A new leader continues from what is stored.
 //!
-//! `files` gives volumes the files of the releases that run, and `sites` reads what visitors get.
-//! `stop` stops a service with the release that works.
+//! `files` gives volumes the files of the revisions that run, and `sites` reads what visitors get.
+//! `stop` stops a service with the revision that works.
 //! `revocation` ends the deployments of users who lose their rights. `one_offs` serves `skep run`.
 //! `projects` has the records that `skep up` and `skep env` use.
 

@@ -70,8 +70,8 @@ impl Deployer {
         self.create_job(author, request, source).await
     }
 
-    /// Creates the job for the release that a file has for its only service, after the networks,
-    /// secrets and configs that it needs. The next deployment of that release finds them.
+    /// Creates the job for the revision that a file has for its only service, after the networks,
+    /// secrets and configs that it needs. The next deployment of that revision finds them.
     pub async fn create_one_off_of_release(
         &self,
         author: &Author,
@@ -113,7 +113,7 @@ impl Deployer {
                     Some(PullOptions { registry_auth: login.registry_auth.clone() });
             }
 
-            // The options of the job may ask for more than the release, such as another user.
+            // The options of the job may ask for more than the revision, such as another user.
             let job =
                 one_off::run(&spec, &one_off.key, &one_off.options.clone().unwrap_or_default());
             author.if_restricted(tx, tx.now(), |scope| {

@@ -2,7 +2,7 @@
 //! of `skep env`.
 
 use prost::Message as _;
-use skep_deployer::release::files;
+use skep_deployer::revision::files;
 use skep_objects::node::{engine_version, has_no_engine, machines};
 use skep_placement::pins;
 use skep_proto::{

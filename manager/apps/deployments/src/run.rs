@@ -12,7 +12,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use skep_deployer::{
     Controller, Now, Write,
     history::state_word,
-    release::files::{self, Running},
+    revision::files::{self, Running},
     stack_of,
 };
 use skep_proto::{
@@ -45,13 +45,13 @@ const REST_FACTOR: u32 = 4;
 /// The delay after a refused write, in case the outcome of the deployment is refused too.
 const REFUSED_DELAY: Duration = Duration::from_secs(1);
 
-/// The delay before another attempt to give a volume the files of the release that runs.
+/// The delay before another attempt to give a volume the files of the revision that runs.
 const FILES_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The state of one stack's control loop.
 struct Control {
     controller: Controller,
-    /// When to next check that the volumes have the files of the running releases.
+    /// When to next check that the volumes have the files of the running revisions.
     files_due_at: Option<Instant>,
     /// The number of the deployment that waits for its files, and since when.
     waiting: Option<(u64, Instant)>,
@@ -208,7 +208,7 @@ impl Deployer {
     async fn step(&self, stack: &str, control: &mut Control, rest: &mut Duration) -> bool {
         let _lock = self.stacks.lock(stack).await;
         if control.files_due_at.is_some_and(|due_at| due_at <= Instant::now()) {
-            let must_retry = self.follow_releases(stack, Running::Continues).await;
+            let must_retry = self.follow_revisions(stack, Running::Continues).await;
             control.files_due_at = must_retry.then(|| Instant::now() + FILES_RETRY_DELAY);
         }
         let now = Now { instant: Instant::now(), time: self.now() };
@@ -229,7 +229,7 @@ impl Deployer {
         let controller = &mut control.controller;
         if controller.has_failed() {
             // When the client learns of the failure, the files are back already.
-            self.follow_releases(stack, Running::HasFailed).await;
+            self.follow_revisions(stack, Running::HasFailed).await;
         }
         let number = controller.number();
         let check =

@@ -64,7 +64,7 @@ fn state(reports: &[&NodeReport], service_id: &str, revision: u64) -> SiteState 
             Fault::NoAnswer => {
                 return SiteState::Fails(format!("{} does not answer", failure.name));
             }
-            // A certificate is no part of a release.
+            // A certificate is no part of a revision.
             Fault::DefaultCertificate
             | Fault::WrongName
             | Fault::Expired

@@ -5,7 +5,7 @@ use skep_control::{
     control::{errors::ControlError, service, validate, wanted},
     origin::Author,
 };
-use skep_deployer::{release::stop, stack_of};
+use skep_deployer::{revision::stop, stack_of};
 use skep_objects::service::autoscale::replicas;
 use skep_orchestrator::revisions::with_author;
 use skep_proto::{
@@ -17,7 +17,7 @@ use skep_store::Tx;
 use crate::Deployer;
 
 impl Deployer {
-    /// Scales a service to 0, with the release that its next start should have.
+    /// Scales a service to 0, with the revision that its next start should have.
     pub async fn stop(
         &self,
         author: &Author,
@@ -35,7 +35,7 @@ impl Deployer {
                 Some(0) => return Ok(false),
                 Some(_) => {}
             }
-            // A release that may not run again must not prevent the stop.
+            // A revision that may not run again must not prevent the stop.
             let good =
                 stop::last_good_spec(tx, &old).filter(|it| may_run(tx, &old, it, is_restricted));
             let has_reverted = good.is_some();

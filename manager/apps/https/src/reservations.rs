@@ -51,14 +51,14 @@ impl Routed {
 
 /// The files that a daemon may have.
 #[derive(Clone, Default)]
-struct Holder {
+struct Owner {
     files: Vec<Arc<Addresses>>,
     is_stale: bool,
 }
 
 struct State {
     /// The proxy files that each daemon may have, by the daemon's node ID.
-    holders: BTreeMap<String, Holder>,
+    owners: BTreeMap<String, Owner>,
     /// The daemons on whose nodes a proxy may be running.
     with_proxy: BTreeSet<String>,
     /// A file that all daemons but the stale ones of the stored record may get without a write.
@@ -77,16 +77,16 @@ impl Reservations {
     pub fn new(store: Store, with_proxy: BTreeSet<String>) -> Reservations {
         // A damaged record is replaced. One of a newer version fails all writes.
         let record = routed_addresses::get(&store.view()).unreadable_as_absent();
-        let holder = |field, is_stale| Holder {
+        let owner = |field, is_stale| Owner {
             files: vec![Arc::new(routed_addresses::decode(field))],
             is_stale,
         };
-        let current = holder(&record.addresses, false);
-        let stale = holder(&record.stale_addresses, true);
-        let mut holders =
+        let current = owner(&record.addresses, false);
+        let stale = owner(&record.stale_addresses, true);
+        let mut owners =
             BTreeMap::from_iter(with_proxy.iter().map(|id| (id.clone(), current.clone())));
-        holders.extend(record.stale_daemon_ids.into_iter().map(|id| (id, stale.clone())));
-        let state = Mutex::new(State { holders, with_proxy, reserved: None });
+        owners.extend(record.stale_daemon_ids.into_iter().map(|id| (id, stale.clone())));
+        let state = Mutex::new(State { owners, with_proxy, reserved: None });
         Reservations { store, state, changed: Notify::new() }
     }
 
@@ -98,8 +98,8 @@ impl Reservations {
     ) {
         let mut state = self.state.lock().await;
         state.with_proxy.clone_from(with_proxy);
-        for (id, holder) in &mut state.holders {
-            holder.is_stale |= !is_served(id);
+        for (id, owner) in &mut state.owners {
+            owner.is_stale |= !is_served(id);
         }
         self.changed.notify_one();
     }
@@ -111,16 +111,16 @@ impl Reservations {
             *addresses == routed.addresses && stale_ids.iter().all(|id| id != daemon_id)
         });
 
-        let mut holder = state.holders.get(daemon_id).cloned().unwrap_or_default();
-        holder.is_stale = false;
-        if !holder.files.contains(&routed.addresses) {
-            holder.files.push(routed.addresses.clone());
+        let mut owner = state.owners.get(daemon_id).cloned().unwrap_or_default();
+        owner.is_stale = false;
+        if !owner.files.contains(&routed.addresses) {
+            owner.files.push(routed.addresses.clone());
         }
 
         if !is_reserved && !routed.addresses.is_empty() {
-            let others = state.holders.iter().filter(|(id, _)| *id != daemon_id);
+            let others = state.owners.iter().filter(|(id, _)| *id != daemon_id);
             let others = others.map(|(id, other)| (id.as_str(), other));
-            let record = record(others.chain([(daemon_id, &holder)]));
+            let record = record(others.chain([(daemon_id, &owner)]));
             state.reserved = None;
             let written = self.store.update(|tx| {
                 if has_lost_address(tx, routed) {
@@ -138,26 +138,26 @@ impl Reservations {
             state.reserved = Some((routed.addresses.clone(), record.stale_daemon_ids));
         }
 
-        state.holders.insert(daemon_id.to_owned(), holder);
+        state.owners.insert(daemon_id.to_owned(), owner);
         Ok(())
     }
 
     /// Records that the daemon has the file with these addresses, and no other file.
     pub async fn confirm(&self, daemon_id: &str, routed: &Routed) {
         let mut state = self.state.lock().await;
-        let holder = state.holders.entry(daemon_id.to_owned()).or_default();
+        let owner = state.owners.entry(daemon_id.to_owned()).or_default();
         let files = vec![routed.addresses.clone()];
-        if holder.is_stale || holder.files != files {
+        if owner.is_stale || owner.files != files {
             self.changed.notify_one();
         }
-        *holder = Holder { files, is_stale: false };
+        *owner = Owner { files, is_stale: false };
     }
 
     /// Records that the daemon does not answer.
     pub async fn mark_stale(&self, daemon_id: &str) {
         let mut state = self.state.lock().await;
-        if let Some(holder) = state.holders.get_mut(daemon_id).filter(|holder| !holder.is_stale) {
-            holder.is_stale = true;
+        if let Some(owner) = state.owners.get_mut(daemon_id).filter(|owner| !owner.is_stale) {
+            owner.is_stale = true;
             self.changed.notify_one();
         }
     }
@@ -177,35 +177,35 @@ impl Reservations {
     /// Returns whether daemons without a proxy are left, which no new plan would release.
     async fn release(&self) -> Result<bool, skep_store::UpdateError<RecordError>> {
         let mut state = self.state.lock().await;
-        let State { holders, with_proxy, reserved } = &mut *state;
+        let State { owners, with_proxy, reserved } = &mut *state;
         let view = self.store.view();
         // A daemon that is up deletes a file which no proxy uses.
-        holders.retain(|id, _| {
+        owners.retain(|id, _| {
             view.get_text::<Node>(id).is_some_and(|node| with_proxy.contains(id) || is_lost(node))
         });
-        let record = record(holders.iter().map(|(id, holder)| (id.as_str(), holder)));
+        let record = record(owners.iter().map(|(id, owner)| (id.as_str(), owner)));
         // The store may have a write that has failed here, and is not committed yet.
         if reserved.is_none() || routed_addresses::get(&view).as_ref() != Ok(&record) {
             *reserved = None;
             drop(view);
             self.store.update(|tx| write(tx, &record)).await?;
         }
-        Ok(holders.keys().any(|id| !with_proxy.contains(id)))
+        Ok(owners.keys().any(|id| !with_proxy.contains(id)))
     }
 }
 
-fn record<'h>(holders: impl Iterator<Item = (&'h str, &'h Holder)>) -> RoutedAddresses {
+fn record<'h>(owners: impl Iterator<Item = (&'h str, &'h Owner)>) -> RoutedAddresses {
     let (mut all, mut stale) = (Addresses::new(), Addresses::new());
     let mut stale_daemon_ids = Vec::new();
     // Most daemons share their files.
     let mut seen = BTreeSet::new();
-    for (id, holder) in holders {
-        stale_daemon_ids.extend(holder.is_stale.then(|| id.to_owned()));
+    for (id, owner) in owners {
+        stale_daemon_ids.extend(owner.is_stale.then(|| id.to_owned()));
         for file in
-            holder.files.iter().filter(|file| seen.insert((Arc::as_ptr(file), holder.is_stale)))
+            owner.files.iter().filter(|file| seen.insert((Arc::as_ptr(file), owner.is_stale)))
         {
             all.extend(file.iter());
-            stale.extend(file.iter().filter(|_| holder.is_stale));
+            stale.extend(file.iter().filter(|_| owner.is_stale));
         }
     }
     if all.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_objects::node::machines;
 use skep_proto::{
     pairing::{has_managers_state, partner_id},
-    skep::{BackupRepository, KeyHolders, ResticAccess},
+    skep::{BackupRepository, KeyRecipients, ResticAccess},
     swarmkit::{Node, NodeRole},
 };
 use skep_records::save;
@@ -18,28 +18,30 @@ impl Backups {
     /// Records the managers, whose state has the keys. They stay recorded after a demotion.
     pub(crate) async fn record_managers(&self) -> Result<()> {
         let node_ids = manager_ids(&self.volumes.store.view());
-        self.record_holders(&node_ids).await
+        self.record_recipients(&node_ids).await
     }
 
-    pub(crate) async fn record_holders(&self, node_ids: &[String]) -> Result<()> {
-        if !add_holders(&mut self.repository()?, node_ids) {
+    pub(crate) async fn record_recipients(&self, node_ids: &[String]) -> Result<()> {
+        if !add_recipients(&mut self.repository()?, node_ids) {
             return Ok(());
         }
         let record = |tx: &mut Tx| {
             let mut repository = stored_repository(tx)?;
-            add_holders(&mut repository, node_ids);
+            add_recipients(&mut repository, node_ids);
             Ok::<_, VolumeError>(save(tx, &repository)?)
         };
         Ok(self.volumes.store.update(record).await?)
     }
 }
 
-/// Adds nodes to the holders, and returns whether one is new. Without a list, all nodes count.
-fn add_holders(repository: &mut BackupRepository, node_ids: &[String]) -> bool {
-    let Some(KeyHolders { node_ids: holders }) = &mut repository.key_holders else { return false };
-    let all = BTreeSet::from_iter(holders.iter().chain(node_ids).cloned());
-    let is_changed = all.len() != holders.len();
-    *holders = Vec::from_iter(all);
+/// Adds nodes to the recipients, and returns whether one is new. Without a list, all nodes count.
+fn add_recipients(repository: &mut BackupRepository, node_ids: &[String]) -> bool {
+    let Some(KeyRecipients { node_ids: recipients }) = &mut repository.key_recipients else {
+        return false;
+    };
+    let all = BTreeSet::from_iter(recipients.iter().chain(node_ids).cloned());
+    let is_changed = all.len() != recipients.len();
+    *recipients = Vec::from_iter(all);
     is_changed
 }
 
@@ -54,13 +56,16 @@ pub fn machines_of_managers(tables: &Tables) -> impl Iterator<Item = &Node> {
     machines(tables).filter(|node| has_managers_state(node))
 }
 
-/// Returns the key holders of a repository that replaces `old`. Earlier holders count until both
+/// Returns the key recipients of a repository that replaces `old`. Earlier recipients count until both
 /// the password and the storage credentials have changed.
-pub fn holders_after(old: Option<&BackupRepository>, new: &ResticAccess) -> Option<KeyHolders> {
+pub fn recipients_after(
+    old: Option<&BackupRepository>,
+    new: &ResticAccess,
+) -> Option<KeyRecipients> {
     let shares_keys = |old: &&BackupRepository| {
         let old = old.access.clone().unwrap_or_default();
         old.password == new.password
             || old.environment == new.environment && old.ssh_key == new.ssh_key
     };
-    old.filter(shares_keys).map_or(Some(KeyHolders::default()), |old| old.key_holders.clone())
+    old.filter(shares_keys).map_or(Some(KeyRecipients::default()), |old| old.key_recipients.clone())
 }

@@ -99,14 +99,14 @@ impl Backups {
             if old.as_ref().map(chosen_by_operator) != before.as_ref().map(chosen_by_operator) {
                 return refuse("the repository was changed meanwhile; repeat the command");
             }
-            let key_holders = keys::holders_after(old.as_ref(), &prepared.access);
+            let key_recipients = keys::recipients_after(old.as_ref(), &prepared.access);
             if old.as_ref().is_some_and(|old| old.id != prepared.id) {
                 forget_results(tx)?;
             }
             let same = old.filter(|old| old.id == prepared.id).unwrap_or_default();
             let new = BackupRepository {
                 id: prepared.id,
-                key_holders,
+                key_recipients,
                 access: Some(prepared.access),
                 node_access: same.node_access.filter(|_| prepared.has_shared_key),
                 settings: Some(settings),
@@ -391,13 +391,13 @@ fn merged(given: RepositorySettings, old: RepositorySettings) -> Result<Reposito
 }
 
 fn summary(tables: &Tables) -> Result<RepositorySummary> {
-    let BackupRepository { id, access, settings, key_holders, .. } = stored_repository(tables)?;
+    let BackupRepository { id, access, settings, key_recipients, .. } = stored_repository(tables)?;
     Ok(RepositorySummary {
         url: shown_url(&access.unwrap_or_default().url),
         id,
         host: catalog::host(&swarm_name(tables)?),
         settings,
-        key_holders,
+        key_recipients,
         statuses: statuses(tables),
         ..Default::default()
     })

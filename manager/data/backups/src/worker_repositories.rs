@@ -35,7 +35,7 @@ impl Backups {
         Ok(self.repositories.of_worker(self.access()?, worker_id).await?)
     }
 
-    /// Returns the access to send to a node, after recording the node as a holder of the storage's
+    /// Returns the access to send to a node, after recording the node as a recipient of the storage's
     /// keys. All access that leaves the leader comes from here.
     pub(crate) async fn access_for_node(
         &self,
@@ -43,7 +43,7 @@ impl Backups {
         worker_id: &str,
     ) -> Result<ResticAccess> {
         let access = self.access_to(worker_id).await?;
-        self.record_holders(&[node_id.to_owned()]).await?;
+        self.record_recipients(&[node_id.to_owned()]).await?;
 
         let own = self.own_repository(node_id)?;
         if !own.is_empty() && own != worker_id {

@@ -48,7 +48,7 @@ impl Images {
             let mut group_changed = self.0.config.group.changed().fuse();
             let _ = (&mut group_changed).now_or_never();
             let done = async {
-                let is_complete = self.note_holders().await?;
+                let is_complete = self.note_keepers().await?;
                 if date.is_settled() {
                     self.remove_expired().await?;
                 }
@@ -78,7 +78,7 @@ impl Images {
     }
 
     /// Returns whether each manager has each image.
-    async fn note_holders(&self) -> Result<bool> {
+    async fn note_keepers(&self) -> Result<bool> {
         let images = swarm_images::all(&self.store().view())?;
         if images.is_empty() {
             return Ok(true);
@@ -94,17 +94,17 @@ impl Images {
                 Some(lacking) => lacking
                     .get(&image.stack)
                     .is_none_or(|lacking| blobs(image).all(|blob| !lacking.contains(&blob.digest))),
-                None => image.holders.contains(&member.node_id),
+                None => image.keepers.contains(&member.node_id),
             };
-            let holders = members.iter().zip(&answers).filter(has_it);
-            let mut holders = Vec::from_iter(holders.map(|(member, _)| member.node_id.clone()));
-            holders.sort();
-            is_complete &= holders.len() == members.len();
-            if holders != image.holders {
+            let keepers = members.iter().zip(&answers).filter(has_it);
+            let mut keepers = Vec::from_iter(keepers.map(|(member, _)| member.node_id.clone()));
+            keepers.sort();
+            is_complete &= keepers.len() == members.len();
+            if keepers != image.keepers {
                 let noted = self.store().update(|tx| {
                     // A push that came meanwhile knows better.
                     if get::<SwarmImage>(tx, &image.key())?.as_ref() == Some(image) {
-                        save(tx, &SwarmImage { holders, ..image.clone() })?;
+                        save(tx, &SwarmImage { keepers, ..image.clone() })?;
                     }
                     Ok::<_, ImageError>(())
                 });

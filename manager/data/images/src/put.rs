@@ -39,7 +39,7 @@ impl Images {
         let _no_removal = self.0.removals.read().await;
         self.0.config.group.read_barrier().await?;
         let mut image = self.assemble(&request).await?;
-        image.holders = self.replicate(&image).await?;
+        image.keepers = self.replicate(&image).await?;
         image.pushed_at = self.now();
         let kept =
             if request.is_for_deployment { KEPT_FOR_DEPLOYMENT_SECONDS } else { KEPT_SECONDS };
@@ -122,20 +122,20 @@ impl Images {
             tokio::spawn(async move { (images.check_at(&member, request).await, member) })
         }));
 
-        let (mut holders, mut causes, mut is_transient) = (Vec::new(), Vec::new(), false);
+        let (mut keepers, mut causes, mut is_transient) = (Vec::new(), Vec::new(), false);
         while let Some(Ok((answer, member))) = answers.next().await {
             let name = hostname(&self.store().view(), &member.node_id).to_owned();
             match answer {
-                Ok(missing) if missing.digests.is_empty() => holders.push(member.node_id),
+                Ok(missing) if missing.digests.is_empty() => keepers.push(member.node_id),
                 Ok(missing) => causes.push(format!("{name}: {}", missing.error)),
                 Err(error) => {
                     is_transient |= member.reachable;
                     causes.push(format!("{name}: {error}"));
                 }
             }
-            if holders.len() >= needed {
-                holders.sort();
-                return Ok(holders);
+            if keepers.len() >= needed {
+                keepers.sort();
+                return Ok(keepers);
             }
         }
 
@@ -153,8 +153,8 @@ fn record(tx: &mut Tx, new: SwarmImage, request: PutSwarmImageRequest) -> Result
         let had_tag = other.tags.contains(&request.tag);
         other.tags.retain(|tag| *tag != request.tag);
         if other.digest == image.digest {
-            extend(&mut other.holders, image.holders);
-            other.holders.sort();
+            extend(&mut other.keepers, image.keepers);
+            other.keepers.sort();
             let kept_until = other.kept_until.max(image.kept_until);
             image = SwarmImage { pushed_at: image.pushed_at, kept_until, ..other };
         } else if had_tag {

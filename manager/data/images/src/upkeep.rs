@@ -92,7 +92,7 @@ impl Images {
         for (image, lacking) in incomplete {
             let is_in_use = named::includes(&in_use, &image);
             match self.fetch_all(&image, &lacking, is_in_use).await {
-                Err(ImageError::Missing(_)) if !is_in_use && image.holders.is_empty() => {}
+                Err(ImageError::Missing(_)) if !is_in_use && image.keepers.is_empty() => {}
                 fetched => outcome = outcome.and(fetched),
             }
         }

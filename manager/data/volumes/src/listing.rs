@@ -170,7 +170,7 @@ fn has_saved_another_copy(tables: &Tables, job: &Service, volume: &LocalVolume) 
     let ran_on = |node_id: &str| {
         complete.iter().any(|task| Some(run(task)) == last && task.node_id == node_id)
     };
-    !ran_on(&volume.node_id) && copies::holders(tables, &volume.name).any(|node| ran_on(&node.id))
+    !ran_on(&volume.node_id) && copies::keepers(tables, &volume.name).any(|node| ran_on(&node.id))
 }
 
 /// Names the nodes that do not report their volumes, with a sentence for each cause.

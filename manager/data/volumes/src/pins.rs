@@ -41,7 +41,7 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
     }
 
     // Without `--force`, the node must have the current data.
-    let is_known = copies::holders(tx, name).any(|node| node.id == *node_id);
+    let is_known = copies::keepers(tx, name).any(|node| node.id == *node_id);
     let lacks =
         volume.state() == State::Missing || volume.state() == State::NotReporting && !is_known;
     if !request.force && (volume.is_old || lacks) {

@@ -47,7 +47,7 @@ impl From<Refused> for Status {
 pub(super) enum CertificateRequest {
     /// A renewal of the caller's certificate, for a new key.
     Renewal { node_id: String },
-    /// A node's first certificate, for a holder of a token.
+    /// A node's first certificate, for an owner of a token.
     First { role: NodeRole, availability: node_spec::Availability },
 }
 

@@ -26,17 +26,17 @@ async fn an_engine_of_this_machine_has_the_port_for_as_long_as_its_node_is_there
     // The port is fixed, so the test uses its own loopback address.
     let [a, b, c] = rand::random::<[u8; 3]>();
     let own = IpAddr::from([127, a.clamp(1, 254), b, c.clamp(1, 254)]);
-    let holder = Arc::new(watch::Sender::new(GossipPortHolder::default()));
-    let mut told = holder.subscribe();
-    tokio::spawn(run(store.clone(), group, own, holder));
+    let owner = Arc::new(watch::Sender::new(GossipPortOwner::default()));
+    let mut told = owner.subscribe();
+    tokio::spawn(run(store.clone(), group, own, owner));
 
-    let of_manager = |holder: &GossipPortHolder| holder.port == GossipPort::Manager;
+    let of_manager = |owner: &GossipPortOwner| owner.port == GossipPort::Manager;
     told.wait_for(of_manager).await.unwrap();
     let mut exchange = TcpStream::connect((own, GOSSIP_PORT)).await.unwrap();
 
     store.update(|tx| tx.create(engine("here"))).await.unwrap();
-    let of_engine = GossipPortHolder { port: GossipPort::Engine, engine: "here".into() };
-    told.wait_for(|holder| *holder == of_engine).await.unwrap();
+    let of_engine = GossipPortOwner { port: GossipPort::Engine, engine: "here".into() };
+    told.wait_for(|owner| *owner == of_engine).await.unwrap();
     let port_of_engine = TcpListener::bind((own, GOSSIP_PORT)).await.unwrap();
     // The relayed connection must end, with or without an error.
     let _ = tokio::io::copy(&mut exchange, &mut tokio::io::sink()).await;

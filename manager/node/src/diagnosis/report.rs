@@ -11,7 +11,7 @@ use skep_backups::state::ScheduleStatus;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
 use skep_logging::{failures, recent};
-use skep_membership::gossip::GossipPortHolder;
+use skep_membership::gossip::GossipPortOwner;
 use skep_objects::time::unix_seconds;
 use skep_proto::skep::{
     BackupSchedule, DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest,
@@ -66,7 +66,7 @@ pub struct ManagerParts {
     /// Services that work only while this manager leads.
     pub services: LeaderServices,
     /// Which process has the gossip port of this machine.
-    pub gossip_port: Arc<watch::Sender<GossipPortHolder>>,
+    pub gossip_port: Arc<watch::Sender<GossipPortOwner>>,
 }
 
 impl Reporter {

@@ -136,7 +136,7 @@ pub struct Manager {
     initial_members: Vec<String>,
     /// The members that refuse this one, and why.
     refusals: watch::Receiver<BTreeMap<RaftId, Refusal>>,
-    gossip_port: Arc<watch::Sender<gossip::GossipPortHolder>>,
+    gossip_port: Arc<watch::Sender<gossip::GossipPortOwner>>,
     diagnosis: DiagnosisService,
     access: Arc<Access>,
     user_port: Arc<UserPort>,
@@ -323,7 +323,7 @@ impl Manager {
     }
 
     /// Which process has the gossip port of this machine.
-    pub fn gossip_port(&self) -> gossip::GossipPortHolder {
+    pub fn gossip_port(&self) -> gossip::GossipPortOwner {
         self.gossip_port.borrow().clone()
     }
 

@@ -18,7 +18,7 @@ use skep_store::{By, StoreError, Tables, Tx};
 
 /// Why a member was not released.
 #[derive(Debug, thiserror::Error)]
-pub enum ReleaseError {
+pub enum FreeError {
     #[error("it is not kept for any slot")]
     NotKept,
     #[error("{0} uses it, and would keep it again; drain the volume, or scale the service down")]
@@ -34,13 +34,13 @@ pub fn kept_volume<'t>(tables: &'t Tables, name: &str) -> Option<&'t Volume> {
 }
 
 /// Frees a member from its slots. The reply names them in place of a host.
-pub fn release(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange, ReleaseError> {
-    let mut volume = kept_volume(tx, &request.name).ok_or(ReleaseError::NotKept)?.clone();
+pub fn release(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange, FreeError> {
+    let mut volume = kept_volume(tx, &request.name).ok_or(FreeError::NotKept)?.clone();
     let running = users(tx, &volume)
         .find(|task| is_wanted(task) && !must_stop(task) && is_kept_for(&volume, task))
         .map(|task| names::task(task));
     if let Some(task) = running {
-        return Err(ReleaseError::InUse(task));
+        return Err(FreeError::InUse(task));
     }
     let slots = Vec::from_iter(owners(&volume)).join(", ");
     if !request.dry_run {

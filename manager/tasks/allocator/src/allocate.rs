@@ -291,8 +291,8 @@ impl TxAllocator<'_> {
         if task.service_id.is_empty()
             && let Some(service) = fixed::service_with(self.tx, network, address)
         {
-            let holder = Owner::Service(service);
-            return Err(IpamError::AddressInUse { network, address, holder });
+            let assignee = Owner::Service(service);
+            return Err(IpamError::AddressInUse { network, address, assignee });
         }
         match self.allocations.share(self.tx, task, network, address) {
             Some(shared) => Ok(shared),

@@ -16,7 +16,7 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockReason {
     /// Another service holds a port that this one names.
-    #[error("port {port} is already in use ({protocol}, by service {holder})")]
+    #[error("port {port} is already in use ({protocol}, by service {assignee})")]
     PortTaken {
         /// The port.
         port: u32,
@@ -25,7 +25,7 @@ pub enum BlockReason {
         /// The protocol's number.
         protocol_number: i32,
         /// The service that uses it.
-        holder: ServiceId,
+        assignee: ServiceId,
     },
     /// The dynamic port range is used up.
     #[error(

@@ -41,7 +41,7 @@ use super::{
 };
 
 /// The allocation cache. Clones share it. The lock is held only within transactions, never across
-/// an await; its holder does not call the store.
+/// an await; its assignee does not call the store.
 #[derive(Clone, Default)]
 pub struct AllocationCache(Arc<Mutex<Inner>>);
 
@@ -384,7 +384,7 @@ impl Allocations {
         self.removed_networks.remove(&id);
         self.ipam.remove_network(&id);
         let ids: Vec<u32> =
-            self.vxlan.held().filter(|(_, holder)| *holder == id).map(|(vni, _)| vni).collect();
+            self.vxlan.held().filter(|(_, assignee)| *assignee == id).map(|(vni, _)| vni).collect();
         for vni in ids {
             self.vxlan.release(id, vni);
         }

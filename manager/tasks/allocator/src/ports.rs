@@ -65,12 +65,12 @@ impl PortTable {
         cursor: &mut Cursor,
     ) -> Result<Vec<PortConfig>, BlockReason> {
         for port in spec.ports.iter().filter(|port| is_ingress_port(port)).filter_map(fixed) {
-            if let Some(holder) = self.held.get(&port).filter(|holder| **holder != service) {
+            if let Some(assignee) = self.held.get(&port).filter(|assignee| **assignee != service) {
                 return Err(BlockReason::PortTaken {
                     port: port.1,
                     protocol: protocol(port.0),
                     protocol_number: port.0,
-                    holder: *holder,
+                    assignee: *assignee,
                 });
             }
         }
@@ -90,7 +90,7 @@ impl PortTable {
                 |old: &&PortConfig| PortConfig { published_port: 0, ..(*old).clone() } == *port;
             let Some(at) = kept.iter().position(same) else { continue };
             let old = kept.remove(at);
-            let mine = |key: &Port| self.held.get(key).is_none_or(|holder| *holder == service);
+            let mine = |key: &Port| self.held.get(key).is_none_or(|assignee| *assignee == service);
             if let Some(key) = fixed(old).filter(mine) {
                 port.published_port = key.1;
                 taken.insert(key);
@@ -109,7 +109,7 @@ impl PortTable {
         }
 
         // Nothing can fail from here on, so the table is updated.
-        self.held.retain(|_, holder| *holder != service);
+        self.held.retain(|_, assignee| *assignee != service);
         let ingress = ports.iter().filter(|port| is_ingress_port(port)).filter_map(fixed);
         self.held.extend(ingress.map(|port| (port, service)));
         self.named.extend(named);
@@ -129,7 +129,7 @@ impl PortTable {
             .map(|step| DYNAMIC_PORT_MIN + (*last - DYNAMIC_PORT_MIN + step) % count)
             .find(|port| {
                 let key = (protocol, *port);
-                let foreign = self.held.get(&key).is_some_and(|holder| *holder != service);
+                let foreign = self.held.get(&key).is_some_and(|assignee| *assignee != service);
                 !foreign && !taken.contains(&key) && !self.named.contains(&key)
             })?;
         *last = free;

@@ -29,7 +29,7 @@ pub enum VxlanError {
     },
     /// Another network holds it.
     #[error(
-        "network {network}: VXLAN id {id} is in use by network {holder}; name another, or none"
+        "network {network}: VXLAN id {id} is in use by network {assignee}; name another, or none"
     )]
     InUse {
         /// The network that asked.
@@ -37,7 +37,7 @@ pub enum VxlanError {
         /// The requested VXLAN ID.
         id: u32,
         /// The network that has it.
-        holder: NetworkId,
+        assignee: NetworkId,
     },
     /// The id is outside the range.
     #[error(
@@ -92,8 +92,8 @@ impl VxlanIds {
             return Err(VxlanError::OutOfRange { network, id });
         }
         match self.held.get(&id) {
-            Some(holder) if *holder == network => Ok(()),
-            Some(holder) => Err(VxlanError::InUse { network, id, holder: *holder }),
+            Some(assignee) if *assignee == network => Ok(()),
+            Some(assignee) => Err(VxlanError::InUse { network, id, assignee: *assignee }),
             None => {
                 self.serial.restore(id.into());
                 self.held.insert(id, network);

@@ -52,8 +52,8 @@ impl Dispatcher for DispatcherService {
         // Boxed, because thousands of nodes may register at once.
         let _registering = match Box::pin(clones::admit(&leadership, &claim)).await {
             Ok(guard) => guard,
-            Err(Refusal::InUse { holder }) => {
-                let text = format!("the machine at {holder} may still be running this node");
+            Err(Refusal::InUse { incumbent }) => {
+                let text = format!("the machine at {incumbent} may still be running this node");
                 return Err(Status::unavailable(text));
             }
             Err(Refusal::Clone { original }) => {

@@ -1,5 +1,5 @@
 //! A slot restarts with the last spec that ran well in it, until a task of a newer one has passed
-//! its monitor time there. So a bad release that was left alone does not take over at a reboot.
+//! its monitor time there. So a bad revision that was left alone does not take over at a reboot.
 //!
 //! The spec comes from a task, which the history keeps while it is needed. Specs are ordered by
 //! their versions, and none counts that is older than the last one with a `proof`.
@@ -33,8 +33,8 @@ use super::{
     canary::slots::UNTIL_CANARY_LABEL,
     change::Change,
     dirty::{has_same_containers, is_of_other_spec},
-    holders::{has_containers_of, retried_task},
     nodes::{Eligibility, meets_constraints},
+    occupants::{has_containers_of, retried_task},
     proof,
     restart::{may_restart, node_of},
     slot::{Decision, SlotState, is_being_prepared},
@@ -48,7 +48,7 @@ use super::{
 const SAMPLE_MAX: usize = 200;
 
 /// The maximum monitor time applied to tasks of earlier specs. A long monitor time in the new spec
-/// must not bring back a release from before the last one.
+/// must not bring back a revision from before the last one.
 const EARLIER_MONITOR_MAX: Duration = Duration::from_secs(60);
 
 /// The last task that ran well in a slot, where the service has another spec by now.
@@ -60,7 +60,7 @@ pub(super) struct LastGood<'a> {
 
 /// The order of specs, the oldest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Release {
+enum Revision {
     /// The spec that has proved itself.
     Proven,
     /// A spec of this version, which was written after that.
@@ -73,7 +73,7 @@ enum Release {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     has_spec_worked: bool,
-    release: Release,
+    revision: Revision,
     has_task_worked: bool,
 }
 
@@ -99,7 +99,8 @@ pub(super) fn last_good_task<'a>(
         // A task can pass its monitor time while it stops, after the slot has returned to an older
         // spec. The slot must not change its spec at the next reboot because of that.
         let is_stopped = !is_wanted(task) && !ended_by_itself(task);
-        if is_stopped && matches!(rank.release, Release::Later(version) if version > returned_to) {
+        if is_stopped && matches!(rank.revision, Revision::Later(version) if version > returned_to)
+        {
             continue;
         }
         highest = highest.max(version(task));
@@ -133,16 +134,16 @@ fn rank(
     let is_later = proven.is_none_or(|proven| version(task) >= proven.later_version);
     let is_proven =
         proven.is_some_and(|proven| proof::has_containers(proven, task.spec.as_deref()));
-    let release = if has_task_worked && is_current && !is_superseded {
-        Release::Current
+    let revision = if has_task_worked && is_current && !is_superseded {
+        Revision::Current
     } else if is_later && (has_task_worked || has_not_failed) {
-        Release::Later(version(task))
+        Revision::Later(version(task))
     } else if is_proven {
-        Release::Proven
+        Revision::Proven
     } else {
         return None;
     };
-    Some(Rank { has_spec_worked: has_task_worked || is_proven, release, has_task_worked })
+    Some(Rank { has_spec_worked: has_task_worked || is_proven, revision, has_task_worked })
 }
 
 fn version(task: &Task) -> u64 {
@@ -374,8 +375,8 @@ impl<'a> SlotState<'a> {
         let is_later = |task: &&Arc<Task>| {
             creation_time(task) > creation_time(good.task) && !good.includes(task)
         };
-        let has_missed_releases = !good.is_previous() && !self.tasks.iter().any(is_later);
-        if has_missed_releases || skep_records::canary::is_in_progress(self.tables, self.service) {
+        let has_missed_revisions = !good.is_previous() && !self.tasks.iter().any(is_later);
+        if has_missed_revisions || skep_records::canary::is_in_progress(self.tables, self.service) {
             return false;
         }
         let phase = UpdatePhase::of(self.service);

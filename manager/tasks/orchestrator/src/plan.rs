@@ -23,10 +23,10 @@ use skep_work::Activity;
 use super::{
     canary::{self, CanaryUpdate},
     dirty::is_dirty,
-    holders::{holders, last_task},
     job_progress::JobProgress,
     last_good::on_excluded_node,
     nodes::{Eligibility, eligibility, is_eligible, is_unavailable, job_eligibility},
+    occupants::{last_task, occupants},
     reconcile_state::{ReconcileState, TrackedService, Wake},
     replicated::{Occupied, scale},
     restart::node_of,
@@ -164,9 +164,9 @@ impl ReconcileState {
         }
         let has_failed_update = UpdatePhase::of(service).has_failed();
         let is_down = |tasks: &[&Arc<Task>]| {
-            let holders = holders(service, tasks);
-            !holders.is_empty()
-                && holders.iter().all(|task| state(task) != TaskState::Running as i32)
+            let occupants = occupants(service, tasks);
+            !occupants.is_empty()
+                && occupants.iter().all(|task| state(task) != TaskState::Running as i32)
         };
         for (slot, tasks) in &by_slot {
             let at = SlotId { service: id, slot: *slot };
@@ -314,7 +314,7 @@ fn nodes_to_reconcile(
 ) -> Vec<NodeId> {
     let held = |node: NodeId| {
         let at = by_slot.binary_search_by_key(&Slot::Node(node), |(slot, _)| *slot);
-        at.is_ok_and(|at| !holders(service, &by_slot[at].1).is_empty())
+        at.is_ok_and(|at| !occupants(service, &by_slot[at].1).is_empty())
     };
     let lacking = tables.all::<Node>().filter_map(|node| node.id.parse().ok()).filter(|node| {
         eligibility_of(tables, service, *node) == Eligibility::Eligible && !held(*node)

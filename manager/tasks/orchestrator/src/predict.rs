@@ -20,8 +20,8 @@ use skep_store::{By, Tables};
 
 use super::{
     dirty::{has_same_containers, is_dirty},
-    holders::last_task,
     nodes::{Eligibility, eligibility, job_eligibility},
+    occupants::last_task,
     replicated::{Occupied, scale},
     restart::{NoRestartReason, delay_after, no_restart_reason, node_of},
     slot::split_by_run,

@@ -20,7 +20,7 @@ use skep_store::Tables;
 
 use super::{
     canary::{CanaryUpdate, slots::is_canary},
-    holders::{holders, is_failing},
+    occupants::{is_failing, occupants},
     task::Slot,
 };
 
@@ -47,11 +47,11 @@ pub(super) fn scale(
 ) -> Scale {
     let (mut held, mut dead) = (Vec::new(), Vec::new());
     for (slot, tasks) in slots {
-        let holders = holders(service, tasks);
-        if holders.is_empty() {
+        let occupants = occupants(service, tasks);
+        if occupants.is_empty() {
             dead.push((*slot, tasks));
         } else {
-            held.push((*slot, holders));
+            held.push((*slot, occupants));
         }
     }
 

@@ -32,10 +32,10 @@ use skep_store::Tables;
 use super::{
     change::Change,
     dirty::differs_from,
-    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing, last_task},
     job_run::retired_state,
     leaving,
     nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
+    occupants::{awaits_rollback, has_no_attempt_left, is_failing, last_task, occupants},
     restart::{Start, count_restarts, is_stopping, may_restart, node_of, start},
     sticky,
     task::{Slot, SlotId, new_task, tasks_at},
@@ -100,13 +100,13 @@ impl<'a> SlotState<'a> {
     }
 
     /// Tasks that hold the slot: wanted ones, or a completed one that is not restarted.
-    pub(super) fn holders(&self) -> Vec<&'a Arc<Task>> {
-        holders(self.service, &self.tasks)
+    pub(super) fn occupants(&self) -> Vec<&'a Arc<Task>> {
+        occupants(self.service, &self.tasks)
     }
 
     /// Returns whether no task holds the slot, so that a new task may take it.
     pub(super) fn is_vacant(&self) -> bool {
-        self.holders().is_empty()
+        self.occupants().is_empty()
     }
 
     /// Whether the task does not match the slot's spec.
@@ -198,9 +198,9 @@ impl<'a> SlotState<'a> {
     /// Updates the slot to the service's spec, with an existing up-to-date task or a new one.
     pub(super) fn replace(&self, start_first: bool, rng: &mut dyn Rng) -> Replacement {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
-        let holders = self.holders();
-        let newest_clean = || holders.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
-        let is_updatable = !holders.is_empty()
+        let occupants = self.occupants();
+        let newest_clean = || occupants.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
+        let is_updatable = !occupants.is_empty()
             || awaits_rollback(self.service, &self.tasks)
             || is_failing(self.service, &self.tasks)
             || !self.is_global() && last_task(&self.tasks).is_none();
@@ -213,14 +213,14 @@ impl<'a> SlotState<'a> {
             let waits = clean.desired_state == TaskState::Preparing as i32
                 || starts_first && !is_ready(clean);
             if !waits {
-                for task in holders.iter().filter(|t| is_wanted(t) && t.id != clean.id) {
+                for task in occupants.iter().filter(|t| is_wanted(t) && t.id != clean.id) {
                     decision.desire(task, TaskState::Shutdown);
                 }
             }
             return Replacement { decision, task: Some(Arc::clone(clean)) };
         }
-        // Without a holder no task serves, so the new one waits for any that is still stopping.
-        if start_first && !holders.is_empty() {
+        // Without an occupant no task serves, so the new one waits for any that is still stopping.
+        if start_first && !occupants.is_empty() {
             let alive: Vec<_> = self.wanted().into_iter().filter(|task| !has_ended(task)).collect();
             self.drop_replaced(&alive, &mut decision);
             let mut task = self.new_task_beside_old(rng);

@@ -25,13 +25,13 @@ pub struct LocalPorts {
     /// All nodes share this map.
     pub(crate) by_service: Arc<PortsByService>,
     /// The services that hold their ports on this node.
-    pub(crate) holders: BTreeSet<Id>,
+    pub(crate) publishers: BTreeSet<Id>,
 }
 
 impl LocalPorts {
     /// Returns the ports that a task needs on this node, and that its service does not hold yet.
     pub fn needed(&self, requirements: &Requirements) -> &[LocalPort] {
-        let service = requirements.service.filter(|id| !self.holders.contains(id));
+        let service = requirements.service.filter(|id| !self.publishers.contains(id));
         service.and_then(|id| self.by_service.get(&id)).map_or(&[], |(_, ports)| ports)
     }
 
@@ -45,7 +45,7 @@ impl LocalPorts {
         let conflicts = |port: &&LocalPort| {
             needed.contains(&port.socket()) || requirements.ports.contains(&port.key())
         };
-        self.holders.iter().filter(|id| **id != own).find_map(|id| {
+        self.publishers.iter().filter(|id| **id != own).find_map(|id| {
             let (name, ports) = self.by_service.get(id)?;
             Some((name.as_str(), ports.iter().find(conflicts)?))
         })
@@ -62,7 +62,7 @@ impl SchedulerState {
     /// Reads from the store which services hold their ports on which nodes.
     pub(crate) fn load_local_ports(&mut self, tables: &Tables) {
         let mut by_service = PortsByService::new();
-        let mut holders = HashMap::<NodeIndex, BTreeSet<Id>>::new();
+        let mut publishers = HashMap::<NodeIndex, BTreeSet<Id>>::new();
         for service in tables.all::<Service>() {
             let ports = local_ports::of_service(service);
             let Some(id) = service.id.parse().ok().filter(|_| !ports.is_empty()) else { continue };
@@ -71,13 +71,13 @@ impl SchedulerState {
             // These include the decisions that are not written yet.
             let decided = self.services.get(&id).into_iter().flat_map(HashMap::keys).copied();
             for node in stored.chain(decided) {
-                holders.entry(node).or_default().insert(id);
+                publishers.entry(node).or_default().insert(id);
             }
             by_service.insert(id, (skep_objects::names::service(service).to_owned(), ports));
         }
 
         self.are_local_ports_stale = false;
-        for node in self.nodes.set_local_ports(by_service, holders) {
+        for node in self.nodes.set_local_ports(by_service, publishers) {
             self.touch(node);
         }
     }

@@ -333,15 +333,15 @@ impl Nodes {
             *info.ports.entry(*port).or_default() += 1;
         }
         let service = usage.spec.service.filter(|id| self.local_ports.contains_key(id));
-        info.local_ports.holders.extend(service);
+        info.local_ports.publishers.extend(service);
         info.active += u32::from(usage.active);
     }
 
-    /// Replaces the ports on one address and their holders. Returns the nodes that this affects.
+    /// Replaces the ports on one address and their publishers. Returns the nodes that this affects.
     pub(crate) fn set_local_ports(
         &mut self,
         by_service: PortsByService,
-        mut holders: HashMap<NodeIndex, BTreeSet<Id>>,
+        mut publishers: HashMap<NodeIndex, BTreeSet<Id>>,
     ) -> Vec<NodeIndex> {
         let have_ports_changed = by_service != *self.local_ports;
         if have_ports_changed {
@@ -350,9 +350,9 @@ impl Nodes {
         let mut changed = Vec::new();
         for (index, slot) in (0..).zip(&mut self.slots) {
             let Some(info) = slot else { continue };
-            let holders = holders.remove(&index).unwrap_or_default();
-            if have_ports_changed || holders != info.local_ports.holders {
-                info.local_ports = LocalPorts { by_service: self.local_ports.clone(), holders };
+            let publishers = publishers.remove(&index).unwrap_or_default();
+            if have_ports_changed || publishers != info.local_ports.publishers {
+                info.local_ports = LocalPorts { by_service: self.local_ports.clone(), publishers };
                 changed.push(index);
             }
         }
@@ -363,7 +363,7 @@ impl Nodes {
     /// Frees the ports on one address that a service holds on a node.
     pub(crate) fn release_local_ports(&mut self, index: NodeIndex, service: &Id) {
         if let Some(info) = self.slots.get_mut(index as usize).and_then(Option::as_mut) {
-            info.local_ports.holders.remove(service);
+            info.local_ports.publishers.remove(service);
         }
     }
 

@@ -178,7 +178,7 @@ impl SchedulerState {
     }
 
     /// Returns a task that holds the port on the node.
-    pub fn holder_of_port(&self, node: &NodeInfo, port: HostPort) -> Option<TaskId> {
+    pub fn publisher_of_port(&self, node: &NodeInfo, port: HostPort) -> Option<TaskId> {
         let has = |task: &&TaskId| {
             usage(&self.tasks, task).is_some_and(|h| h.spec.requirements.ports.contains(&port))
         };

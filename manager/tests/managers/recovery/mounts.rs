@@ -14,7 +14,7 @@ const HOLD: &str = r#"set -e; eval "$1"; echo mounted; exec cat"#;
 
 /// A folder with another file system, visible to processes that enter the namespace.
 pub struct Mount {
-    holder: Child,
+    sleeper: Child,
 }
 
 impl Mount {
@@ -24,7 +24,7 @@ impl Mount {
         if skipped(missing("tests that mount", &["unshare", "mount"])) {
             return None;
         }
-        let mut holder = Command::new("unshare")
+        let mut sleeper = Command::new("unshare")
             .args(["--mount", "sh", "-c", HOLD, "hold", commands])
             .arg(folder)
             .stdin(Stdio::piped())
@@ -32,19 +32,19 @@ impl Mount {
             .spawn()
             .unwrap();
         let mut line = String::new();
-        BufReader::new(holder.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(sleeper.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "mounted\n", "{commands}");
-        Some(Mount { holder })
+        Some(Mount { sleeper })
     }
 
     /// The command that runs a program in the namespace.
     pub fn enter(&self) -> String {
-        format!("nsenter --mount=/proc/{}/ns/mnt", self.holder.id())
+        format!("nsenter --mount=/proc/{}/ns/mnt", self.sleeper.id())
     }
 
     /// The path of a file in the namespace, as seen by this process.
     pub fn path(&self, path: &Path) -> PathBuf {
-        let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
+        let root = PathBuf::from(format!("/proc/{}/root", self.sleeper.id()));
         root.join(path.strip_prefix("/").unwrap())
     }
 }
@@ -52,7 +52,7 @@ impl Mount {
 impl Drop for Mount {
     fn drop(&mut self) {
         // An error means that it has exited already.
-        let _ = self.holder.kill();
-        let _ = self.holder.wait();
+        let _ = self.sleeper.kill();
+        let _ = self.sleeper.wait();
     }
 }

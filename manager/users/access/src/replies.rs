@@ -3,7 +3,7 @@
 use skep_diagnosis::{Id, ObjectKind};
 use skep_proto::{
     roles::Permission::{Deploy, Discover, View},
-    skep::{self, AddressHolderKind, PlacementExplanation, TaskSummary},
+    skep::{self, AddressAssigneeKind, PlacementExplanation, TaskSummary},
     swarmkit::{self, Network, Task, WatchActionKind, watch_message::Event},
 };
 use skep_store::Kind;
@@ -207,14 +207,14 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
     });
     for usage in &mut reply.networks {
         scope.scrub(&mut usage.waits);
-        usage.holders.retain(|holder| match holder.kind() {
-            AddressHolderKind::Service => scope.may_for_service(View, &holder.id),
-            AddressHolderKind::Task
-            | AddressHolderKind::Container
-            | AddressHolderKind::Unspecified => scope.task(View, &holder.id).is_ok(),
-            AddressHolderKind::Gateway | AddressHolderKind::Reserved | AddressHolderKind::Node => {
-                true
-            }
+        usage.assignees.retain(|assignee| match assignee.kind() {
+            AddressAssigneeKind::Service => scope.may_for_service(View, &assignee.id),
+            AddressAssigneeKind::Task
+            | AddressAssigneeKind::Container
+            | AddressAssigneeKind::Unspecified => scope.task(View, &assignee.id).is_ok(),
+            AddressAssigneeKind::Gateway
+            | AddressAssigneeKind::Reserved
+            | AddressAssigneeKind::Node => true,
         });
     }
 }

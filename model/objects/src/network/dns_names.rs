@@ -164,13 +164,13 @@ impl<'t> Swarm<'t> {
         let mut found = BTreeMap::new();
         for (id, by_stack) in clients {
             for (name, owners) in &self.network(id).by_name {
-                let Some(holders) = shared.by_name.get(name) else { continue };
+                let Some(namesakes) = shared.by_name.get(name) else { continue };
                 for owner in owners {
                     let Some(own_stack) = stack(owner) else { continue };
                     // A service that looks up its own name is rare, and such names are common.
                     let mut of_stack = by_stack.get(own_stack).into_iter().flatten();
                     let client = of_stack.find(|client| spec_name(client) != spec_name(owner));
-                    let other = holders.iter().find(|other| stack(other) != Some(own_stack));
+                    let other = namesakes.iter().find(|other| stack(other) != Some(own_stack));
                     if let (Some(client), Some(other)) = (client, other) {
                         let conflict = Conflict { name: name.clone(), network_id, client, other };
                         found.entry((own_stack, name.clone())).or_insert(conflict);

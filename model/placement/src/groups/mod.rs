@@ -118,7 +118,7 @@ impl Members {
         }
     }
 
-    /// Pins the volumes of a member's task, and all others that exist: after a release, those must
+    /// Pins the volumes of a member's task, and all others that exist: once its slots are freed, those must
     /// not lead the next task back. A volume that no task has created yet would stop a move.
     pub(crate) fn pin_volumes(
         &self,
@@ -132,7 +132,7 @@ impl Members {
         let mounted = of_task(task);
         for name in self.volumes() {
             let exists = mounted.iter().any(|volume| volume.name == name)
-                || copies::holders(tx, &name).next().is_some();
+                || copies::keepers(tx, &name).next().is_some();
             if exists && !pins::is_pinned(tx, &name) {
                 let pin = self.new_pin(tx, &name, node_id);
                 pins::add(tx, &pin)?;

@@ -26,8 +26,8 @@ impl Members {
     pub(crate) fn node(&self, tables: &Tables) -> Result<Option<NodeId>, Split> {
         let slots = self.slots(tables)?;
         let mut places = self.recorded_places(tables, &slots)?;
-        let is_released = places.is_empty() && slots.iter().any(|slot| slot.node_id.is_empty());
-        if !is_released && self.sticky(tables).next().is_some() {
+        let is_freed = places.is_empty() && slots.iter().any(|slot| slot.node_id.is_empty());
+        if !is_freed && self.sticky(tables).next().is_some() {
             places.extend(self.unpinned_places(tables));
         }
         if let Some(node_id) = common_node(tables, &places)? {
@@ -41,7 +41,7 @@ impl Members {
         let running = running.min_by_key(|task| !is_alive(task));
         let recorded = slots.iter().map(|slot| &slot.node_id).find(|id| !id.is_empty());
         let has_completed = |task: &&Task| {
-            !is_released && is_of_job(task) && state(task) == TaskState::Complete as i32
+            !is_freed && is_of_job(task) && state(task) == TaskState::Complete as i32
         };
         let completed = || self.tasks(tables).filter(has_completed).find(leads);
         let node_id = running.map(|task| &task.node_id).or(recorded);
@@ -106,8 +106,8 @@ impl Members {
         let is_allowed =
             |node: &&Node| tasks.clone().all(|task| Constraints::of(task).matches(node));
         let place = |name: String| {
-            let holders = copies::holders(tables, &name).filter(is_allowed);
-            let mut node_ids = BTreeSet::from_iter(holders.map(|node| node.id.clone()));
+            let keepers = copies::keepers(tables, &name).filter(is_allowed);
+            let mut node_ids = BTreeSet::from_iter(keepers.map(|node| node.id.clone()));
             let uses = |task: &&Task| {
                 node_ids.contains(&task.node_id)
                     && is_on_worker(task)

@@ -37,5 +37,5 @@ pub(crate) fn node_with_files(tables: &Tables, service: &Service, task: &Task) -
     if let Some(other) = newest {
         return other.node_id.parse().ok();
     }
-    of_task(task).iter().find_map(|volume| copies::only_holder(tables, &volume.name, is_usable))
+    of_task(task).iter().find_map(|volume| copies::only_keeper(tables, &volume.name, is_usable))
 }

@@ -75,7 +75,7 @@ impl DataOfSlot<'_> {
         let has_moved = |Mounted { name, .. }: &Mounted| {
             !pins::is_pinned_on(self.tables, name, node.as_str())
                 && self.binding_pins(name).is_ok_and(|pins| !pins.is_empty())
-                && copies::holders(self.tables, name).all(|holder| holder.id != node.as_str())
+                && copies::keepers(self.tables, name).all(|keeper| keeper.id != node.as_str())
         };
         !self.mounted.is_empty()
             && other_data(self.task.spec.as_deref()).is_none()
@@ -114,7 +114,7 @@ impl DataOfSlot<'_> {
         for Mounted { name, is_read_only } in &self.mounted {
             let mut pins = self.binding_pins(name)?;
             if pins.is_empty() && *is_read_only && settings.backup.get() == Some(true) {
-                pins.push(self.pin_on_only_holder(name)?);
+                pins.push(self.pin_on_only_keeper(name)?);
             }
             let Some(first) = pins.first() else { continue };
             if common.is_empty() {
@@ -130,7 +130,7 @@ impl DataOfSlot<'_> {
             Some(Mounted { name, .. })
                 if common.is_empty() && settings.stop_volume_users.is_set() =>
             {
-                Ok(vec![self.pin_on_only_holder(name)?])
+                Ok(vec![self.pin_on_only_keeper(name)?])
             }
             _ => Ok(common),
         }
@@ -164,18 +164,18 @@ impl DataOfSlot<'_> {
         }
         let mut unpinned =
             self.mounted.iter().filter(|volume| !pins::is_pinned(self.tables, &volume.name));
-        unpinned.find_map(|volume| self.only_holder(&volume.name))
+        unpinned.find_map(|volume| self.only_keeper(&volume.name))
     }
 
-    fn pin_on_only_holder(&self, name: &str) -> Result<VolumePin, DataWait> {
-        let node = self.only_holder(name).ok_or_else(|| DataWait::NotPinned(name.to_owned()))?;
+    fn pin_on_only_keeper(&self, name: &str) -> Result<VolumePin, DataWait> {
+        let node = self.only_keeper(name).ok_or_else(|| DataWait::NotPinned(name.to_owned()))?;
         Ok(pins::new(self.tables, name, node.as_str()))
     }
 
     /// Returns the node that has the volume, if the constraints allow exactly one such node.
-    fn only_holder(&self, name: &str) -> Option<NodeId> {
+    fn only_keeper(&self, name: &str) -> Option<NodeId> {
         let constraints = self.constraints();
-        copies::only_holder(self.tables, name, |node| constraints.matches(node))
+        copies::only_keeper(self.tables, name, |node| constraints.matches(node))
     }
 
     fn constraints(&self) -> Constraints {

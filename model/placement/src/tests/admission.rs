@@ -145,13 +145,13 @@ async fn a_group_without_pins_follows_the_tasks_that_stay() {
         group                       | task:complete@b                     | any
         group                       | task:job,complete@b                 | b
         group                       | task:job,failed@b                   | any
-        group sticky                | task:job,complete@b released        | any
+        group sticky                | task:job,complete@b freed        | any
         group data                  | copy@b copy@c task@c                | c
         group data                  | copy@b copy@c task:failed@c         | Group
         group data                  | copy@b copy@c task:no-mounts@c      | Group
         group data                  | copy@b task@c                       | b
         group data not-b            | copy@b copy@c                       | c
-        group sticky data           | released pin@b copy:files@c         | Group
+        group sticky data           | freed pin@b copy:files@c         | Group
         group sticky path read-only | slot@b pin:files@c                  | c
         group                       | app:files pin:files@b               | any
         group                       | app:group,files copy:files@b        | any

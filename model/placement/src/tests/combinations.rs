@@ -25,7 +25,7 @@ const TABLE: &str = "
     sticky data            | damaged-copy@b                 | b          | Assign
     sticky data            | copy@b copy@c                  | any        | Assign
     sticky data            | old-copy@b copy@c              | c          | Assign
-    sticky data            | copy@b released                | any        | Assign
+    sticky data            | copy@b freed                | any        | Assign
     sticky data            | slot@b pin@b label@c           | b          | Assign
     sticky data            | slot@b copy@b pin@c            | Apart      | Apart
     sticky data            | slot@b old-copy@b pin@c        | c          | Assign
@@ -49,7 +49,7 @@ const TABLE: &str = "
     group data             | pin@b copy:files@c             | Group      | Group
     group sticky           | slot@b                         | b          | Assign
     group sticky           | slot@b pin:files@c             | c          | Assign
-    group sticky           | released copy:files@c          | any        | Assign
+    group sticky           | freed copy:files@c          | any        | Assign
     group sticky data      | slot@b pin@c                   | c          | Assign
     group path             |                                | any        | Ask(Paths)
     group path data        | pin@b                          | b          | Ask(Paths)

@@ -25,10 +25,10 @@ fn records(tx: &Tx) -> String {
 }
 
 /// The request is `SERVICE[.SLOT][ to NODE]`.
-fn released(tx: &mut Tx, _: &Case, request: &str) -> String {
+fn freed(tx: &mut Tx, _: &Case, request: &str) -> String {
     let (name, to) = request.split_once(" to ").unwrap_or((request, ""));
     let (name, slot) = name.split_once('.').unwrap_or((name, ""));
-    match release(tx, &format!("shop_{name}"), slot.parse().ok(), to.parse().ok()) {
+    match free_slots(tx, &format!("shop_{name}"), slot.parse().ok(), to.parse().ok()) {
         Ok(_) => records(tx),
         Err(error) => error.to_string(),
     }
@@ -79,7 +79,7 @@ async fn a_slot_takes_the_node_only_of_a_task_that_shows_its_data() {
         sticky data            | slot@a task:failed@b          | db.1@a data@a
         sticky data            | slot@a pin@b task:failed@a    | db.1@a data@b
         sticky data            | task@a pin@b                  | db.1@a data@a data@b
-        sticky data            | released task:failed@b        | db.1@any
+        sticky data            | freed task:failed@b        | db.1@any
         sticky data            | task:failed@b task:rejected@c | db.1@b data@b
         sticky data            | damaged-slot task@b           | nothing
         sticky data            | task:no-mounts@b              | nothing
@@ -107,7 +107,7 @@ async fn a_slot_takes_the_node_only_of_a_task_that_shows_its_data() {
 }
 
 #[tokio::test]
-async fn a_release_takes_only_slots_that_wait_or_are_named_and_do_not_run() {
+async fn freeing_slots_takes_only_slots_that_wait_or_are_named_and_do_not_run() {
     let table = "
         sticky |                               | db          | shop_db is not kept…
         sticky |                               | db.1        | shop_db.1 is not kept…
@@ -125,11 +125,11 @@ async fn a_release_takes_only_slots_that_wait_or_are_named_and_do_not_run() {
         sticky | slot@a task:failed@a          | db          | db.1@any
         sticky | slot@a task:pending           | db          | no task of shop_db waits…
     ";
-    check(table, released).await;
+    check(table, freed).await;
 }
 
 #[tokio::test]
-async fn a_release_changes_only_pins_that_nobody_else_needs() {
+async fn freeing_slots_changes_only_pins_that_nobody_else_needs() {
     let table = "
         data | slot@a db-pin@a                          | db        | db.1@any
         data | slot@a db-pin@a                          | db.1 to c | db.1@c data@c
@@ -148,14 +148,14 @@ async fn a_release_changes_only_pins_that_nobody_else_needs() {
              | gone-slot@a gone-pin@a db-pin:logs@a     | gone      | logs@a
              | gone-slot@a gone-pin@a                   | gone to c | gone.1@c data@c
     ";
-    check(table, released).await;
+    check(table, freed).await;
 }
 
 #[tokio::test]
-async fn a_group_is_released_as_a_whole() {
+async fn a_group_is_freed_as_a_whole() {
     let table = "
         group        |                           | db      | shop_db is not kept…
-        group sticky | released                  | db      | shop_db is not kept…
+        group sticky | freed                  | db      | shop_db is not kept…
         group        |                           | db to c | app.1@c
         group        | app-slot@a task:pending@a | db      | app.1@any
         group sticky | app-slot@a damaged-slot   | db      | app.1@any db.1@any
@@ -165,7 +165,7 @@ async fn a_group_is_released_as_a_whole() {
         group        | pin:files@a               | db to c | volume files was…
         group        | pin:files@c               | db to c | app.1@c files@c
     ";
-    check(table, released).await;
+    check(table, freed).await;
 }
 
 #[tokio::test]
@@ -241,22 +241,22 @@ fn accepted_data_gets_an_id_before_its_node_gets_a_mark() {
 #[tokio::test]
 async fn a_slot_remembers_the_node_whose_data_it_has_given_up() {
     let table = "
-        sticky | slot@a released slot@b | a
-        sticky | slot@a released slot@a |
+        sticky | slot@a freed slot@b | a
+        sticky | slot@a freed slot@a |
     ";
     check(table, |tx, _, _| sticky_slots::get(tx, "shop_db", 1).unwrap().unwrap().left_node_id)
         .await;
 }
 
 #[tokio::test]
-async fn a_release_takes_at_most_200_slots_and_pins() {
+async fn freeing_slots_takes_at_most_200_slots_and_pins() {
     let table = "
         sticky                         | slots:200@a          | db | db.1@any…
         sticky                         | slots:201@a          | db | 201 slots are too many…
         sticky group data 200-replicas | slots:200@a          | db | app.1@any…
         sticky group data 200-replicas | slots:200@a db-pin@a | db | 200 slots are too many…
     ";
-    check(table, released).await;
+    check(table, freed).await;
 }
 
 #[tokio::test]
@@ -265,7 +265,7 @@ async fn a_pin_of_a_removed_service_goes_only_with_its_own_slot() {
         sticky | gone-slot@a gone-slot2@a gone-pin@a | gone.1 | gone.2@a
         sticky | gone-slot2@a gone-pin@a             | gone.2 | data@a
     ";
-    check(table, released).await;
+    check(table, freed).await;
 }
 
 #[tokio::test]

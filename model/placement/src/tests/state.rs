@@ -112,7 +112,7 @@ pub fn add(
             sticky_slots::set(tx, "shop_db", 1, Some(node(node_id)))?;
             sticky_slots::add_paths(tx, "shop_db", 1, host_paths::of_spec(spec))?;
         }
-        "released" => sticky_slots::set(tx, "shop_db", 1, None)?,
+        "freed" => sticky_slots::set(tx, "shop_db", 1, None)?,
         "pin" => pins::add(tx, &pin)?,
         "replica-pin" => {
             pins::add(tx, &VolumePin { service_name: "shop_db".into(), slot: 2, ..pin })?

@@ -110,7 +110,7 @@ volumes: {data: {name: first}}";
         let project = deploy(&compose, vec!["web".into()]);
         let mut kept = project.files().kept_files();
 
-        project.release_unchanged(&mut kept, earlier, &BTreeMap::new());
+        project.revision_unchanged(&mut kept, earlier, &BTreeMap::new());
 
         assert_eq!(kept.held_services, Vec::from_iter(is_held.then_some("db")), "{case}");
     }

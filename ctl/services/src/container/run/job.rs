@@ -25,12 +25,12 @@ const SLOW_START: Duration = Duration::from_secs(5);
 /// The lease covers a removal that fails, so the command does not wait long for it.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The service or release from which the task of `skep run` is built.
+/// The service or revision from which the task of `skep run` is built.
 pub struct Origin {
-    /// The service. With a `release`, it has the spec of that release, and no ID.
+    /// The service. With a `revision`, it has the spec of that revision, and no ID.
     pub service: Service,
-    /// The deployment of a release that the service does not have yet. It is not carried out.
-    pub release: Option<DeploymentRequest>,
+    /// The deployment of a revision that the service does not have yet. It is not carried out.
+    pub revision: Option<DeploymentRequest>,
 }
 
 /// A job that the leader has created.
@@ -63,17 +63,17 @@ impl<'c> Job<'c> {
             key: format!("{:08x}", rand::random::<u32>()),
             options: Some(options),
         };
-        let of_release = |release: &DeploymentRequest| DeploymentRequest {
+        let of_revision = |revision: &DeploymentRequest| DeploymentRequest {
             one_off: Some(request.clone()),
-            ..release.clone()
+            ..revision.clone()
         };
-        let of_release = origin.release.as_ref().map(of_release);
+        let of_revision = origin.revision.as_ref().map(of_revision);
 
         let create = async || {
             let (mut client, name) = (connection.deployments(), origin.service.name());
-            let reply = match &of_release {
-                Some(release) => {
-                    client.create_one_off_of_release(request_parts(connection, release)).await
+            let reply = match &of_revision {
+                Some(revision) => {
+                    client.create_one_off_of_release(request_parts(connection, revision)).await
                 }
                 None => client.create_one_off(connection.request(request.clone())).await,
             };
@@ -82,8 +82,8 @@ impl<'c> Job<'c> {
                 Err(status) if status.code() != Code::Unimplemented => {
                     Err(Failure::call(format!("run {name}"))(status))
                 }
-                Err(_) if of_release.is_some() => Err(Failure::Invalid(one_line(&format!(
-                    "the leader cannot run the release of this folder; upgrade it, or name the service {name} to use the deployed release"
+                Err(_) if of_revision.is_some() => Err(Failure::Invalid(one_line(&format!(
+                    "the leader cannot run the revision of this folder; upgrade it, or name the service {name} to use the deployed revision"
                 )))),
                 Err(_) => Err(Failure::Invalid(
                     "a stock leader cannot run one-off tasks; finish the takeover".into(),

@@ -78,17 +78,17 @@ impl Run {
         (&self.project, &self.words[0])
     }
 
-    /// Runs the command, and ends with its exit code. `find_release` returns what the project's
+    /// Runs the command, and ends with its exit code. `find_revision` returns what the project's
     /// file has for the service, unless that is deployed.
     pub async fn run(
         mut self,
         mut session: Session,
-        find_release: impl AsyncFnOnce(&Run, &mut Session) -> Result<Option<Origin>, Failure>,
+        find_revision: impl AsyncFnOnce(&Run, &mut Session) -> Result<Option<Origin>, Failure>,
     ) -> Result<(), Failure> {
         let mut options = self.options()?;
-        let mut of_project = find_release(&self, &mut session).await?;
+        let mut of_project = find_revision(&self, &mut session).await?;
         let connection = &session.connection;
-        let deployed = |service| Origin { service, release: None };
+        let deployed = |service| Origin { service, revision: None };
         if of_project.is_none() {
             of_project = self.project.service(connection, &self.words[0]).await?.map(deployed);
         }

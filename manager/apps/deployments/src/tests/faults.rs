@@ -10,7 +10,7 @@ use super::world::*;
 
 /// A database, its migration, and a web service. The versions swap two ports, rotate a secret and
 /// rename a service.
-fn release(version: u32) -> DeploymentRequest {
+fn revision(version: u32) -> DeploymentRequest {
     let image = format!("app:{version}");
     let services = [
         service("web", &image).port(8000 + version % 2).secret("key").after(
@@ -60,9 +60,9 @@ pub async fn run_for(world: &World, mut count: usize) -> usize {
 async fn a_new_controller_continues_after_every_write_and_the_job_runs_once() {
     for count in 0.. {
         let mut world = World::without_controller().await;
-        world.submit(&release(1)).await;
+        world.submit(&revision(1)).await;
         run_for(&world, usize::MAX).await;
-        let deployment = world.submit(&release(2)).await.deployment.unwrap();
+        let deployment = world.submit(&revision(2)).await.deployment.unwrap();
         let has_ended = run_for(&world, count).await > 0;
         // The job may complete before the next leader is there.
         sleep(Duration::from_secs(count as u64 % 2 * 20)).await;
@@ -84,10 +84,10 @@ async fn a_new_controller_continues_after_every_write_and_the_job_runs_once() {
 async fn a_request_can_be_repeated_after_each_of_its_writes() {
     for count in 0.. {
         let world = World::new().await;
-        let writes = world.deployer.plan(Default::default(), release(1)).await.unwrap().writes;
+        let writes = world.deployer.plan(Default::default(), revision(1)).await.unwrap().writes;
         let Some(made) = writes.get(..count) else { return assert!(count > 2) };
         assert!(world.deployer.apply(made, &Default::default()).await.is_ok());
-        world.succeed(&release(1)).await;
+        world.succeed(&revision(1)).await;
         assert_eq!(
             (world.history().len(), world.starts("migrate")),
             (1, 1),
@@ -122,8 +122,8 @@ async fn a_stuck_deployment_gives_way_to_the_next_and_to_a_rollback() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_deployment_changes_no_more_services() {
     let world = World::new().await;
-    world.submit(&release(1)).await;
-    world.submit(&release(2)).await;
+    world.submit(&revision(1)).await;
+    world.submit(&revision(2)).await;
     sleep(Duration::from_millis(100)).await;
     assert_eq!(world.deployer.cancel("shop").await.unwrap(), [1, 2]);
     sleep(Duration::from_secs(60)).await;
@@ -177,9 +177,9 @@ mod slow {
     async fn overlapping_deployments_take_turns() {
         let world = World::new().await;
         for pair in 0..100 {
-            let first = world.submit(&release(2 * pair)).await.deployment.unwrap();
+            let first = world.submit(&revision(2 * pair)).await.deployment.unwrap();
             sleep(Duration::from_millis(u64::from(pair) * 70)).await;
-            let second = world.submit(&release(2 * pair + 1)).await.deployment.unwrap();
+            let second = world.submit(&revision(2 * pair + 1)).await.deployment.unwrap();
             assert_eq!(world.outcome(first).await.error, "");
             assert_eq!(world.outcome(second).await.error, "");
             assert_eq!(world.images(), images(2 * pair + 1));

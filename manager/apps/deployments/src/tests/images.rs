@@ -47,7 +47,7 @@ async fn a_running_digest_is_not_kept_in_place_of_a_built_or_a_written_one() {
             let image = SwarmImage {
                 repository,
                 digest,
-                holders: vec!["manager".into()],
+                keepers: vec!["manager".into()],
                 ..Default::default()
             };
             world.store.update(|tx| skep_records::save(tx, &image)).await.unwrap();

@@ -16,7 +16,7 @@ mod outcomes;
 mod projects;
 mod protection;
 mod random;
-mod releases;
+mod revisions;
 mod steps;
 mod writers;
 

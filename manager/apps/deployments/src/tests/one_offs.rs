@@ -102,7 +102,7 @@ async fn a_deployer_runs_only_what_it_could_deploy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_job_of_a_release_changes_no_service_and_passes_the_policy() {
+async fn the_job_of_a_revision_changes_no_service_and_passes_the_policy() {
     let world = World::new().await;
     world.succeed(&shop([service("shop_web", "app:1")])).await;
     let ci = deployer(&world).await;

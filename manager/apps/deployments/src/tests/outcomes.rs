@@ -112,21 +112,21 @@ async fn an_unchanged_service_is_watched_only_while_its_tasks_are_new_or_have_fa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_has_crashed_after_the_monitor_time_fails_when_it_is_deployed_again() {
+async fn a_revision_that_has_crashed_after_the_monitor_time_fails_when_it_is_deployed_again() {
     let world = World::new().await;
     world.succeed(&shop([service("a", "app:1")])).await;
-    let release = shop([service("a", CRASHES_LATER)]);
-    world.succeed(&release).await;
+    let revision = shop([service("a", CRASHES_LATER)]);
+    world.succeed(&revision).await;
     sleep(Duration::from_secs(20)).await;
-    let error = world.deploy(&release).await.error;
+    let error = world.deploy(&revision).await.error;
     assert!(error.starts_with("service a: its tasks keep failing"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_longer_watch_after_a_crash_does_not_count_for_the_progress_deadline() {
     let world = World::new().await;
-    let release = shop([service("a", "app:1")]);
-    world.succeed(&release).await;
+    let revision = shop([service("a", "app:1")]);
+    world.succeed(&revision).await;
     sleep(Duration::from_secs(20)).await;
     let crash = |tx: &mut Tx| {
         let running = Task::clone(tx.all::<Task>().find(|task| is_alive(task)).unwrap());
@@ -138,7 +138,7 @@ async fn the_longer_watch_after_a_crash_does_not_count_for_the_progress_deadline
     };
     world.store.update(crash).await.unwrap();
     let (started, progress_deadline) = (Instant::now(), Duration::from_secs(10).try_into().ok());
-    world.succeed(&DeploymentRequest { progress_deadline, ..release }).await;
+    world.succeed(&DeploymentRequest { progress_deadline, ..revision }).await;
     assert!(started.elapsed() >= Duration::from_secs(50), "{:?}", started.elapsed());
 }
 

@@ -1,6 +1,6 @@
 //! Tests the stored state of a project: its record, its variables, and the files of its volumes.
 
-use skep_deployer::{references::container, release::files};
+use skep_deployer::{references::container, revision::files};
 use skep_proto::{
     skep::{
         DeploymentRequest, FileChange, GetProjectRequest, GetProjectResponse, ProjectRecord,
@@ -91,11 +91,11 @@ fn files_of_last_deployment(world: &World) -> Vec<VolumeFile> {
 
 #[tokio::test(start_paused = true)]
 async fn a_failure_from_before_the_upgrade_restarts_no_service_that_shares_code() {
-    use skep_deployer::release::shared_code::reversals;
+    use skep_deployer::revision::shared_code::reversals;
     use skep_objects::labels::FILES_DIGEST;
     use skep_proto::skep::Deployment;
 
-    let release = |image: &str, digest: &'static str| {
+    let revision = |image: &str, digest: &'static str| {
         let sharing = |name, image| {
             let returning = service(name, image).with(|spec| {
                 let labels = &mut spec.annotations.get_or_insert_default().labels;
@@ -123,8 +123,8 @@ async fn a_failure_from_before_the_upgrade_restarts_no_service_that_shares_code(
     };
     let world = World::new().await;
     world.store.update(|tx| skep_records::save(tx, &list(&[]))).await.unwrap();
-    world.succeed(&release("app:1", "old")).await;
-    let failed = world.deploy(&release(CRASHES, "new")).await;
+    world.succeed(&revision("app:1", "old")).await;
+    let failed = world.deploy(&revision(CRASHES, "new")).await;
     pass(300).await;
     let count = || reversals(&world.store.view(), "shop", files::Running::Continues).unwrap().len();
     assert_eq!(count(), 1);
@@ -147,7 +147,7 @@ async fn an_edit_keeps_the_files_that_a_volume_has_got_since_the_edit_began() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_has_no_untracked_code_of_a_later_release() {
+async fn a_rollback_has_no_untracked_code_of_a_later_revision() {
     let world = World::new().await;
     let first = [file("main.py", "1")];
     let second = [VolumeFile { checkout: 7, ..file("local.py", "2") }, file("main.py", "2")];

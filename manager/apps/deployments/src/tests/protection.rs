@@ -1,4 +1,4 @@
-//! The password of a site through failed releases, renames and rollbacks.
+//! The password of a site through failed revisions, renames and rollbacks.
 
 use skep_objects::{
     https::https_route::password_secret,

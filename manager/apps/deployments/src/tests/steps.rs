@@ -40,8 +40,8 @@ fn with_steps(mut wanted: Wanted, images: &[&str]) -> Vec<Wanted> {
     all
 }
 
-/// A database, a web service with steps, and a worker that each release renames.
-fn release(version: u32, steps: &[&str]) -> DeploymentRequest {
+/// A database, a web service with steps, and a worker that each revision renames.
+fn revision(version: u32, steps: &[&str]) -> DeploymentRequest {
     let image = format!("app:{version}");
     let others = [service("db", "db:1"), service(&format!("worker{version}"), &image)];
     let web = service("web", &image).after("db", Healthy, false);
@@ -98,7 +98,7 @@ async fn a_step_gets_the_digest_that_its_service_keeps() {
 #[tokio::test(start_paused = true)]
 async fn a_failing_step_changes_nothing_and_only_it_runs_again() {
     let world = World::new().await;
-    world.succeed(&release(1, &[EXITS, EXITS])).await;
+    world.succeed(&revision(1, &[EXITS, EXITS])).await;
     let lasting = || {
         let mut objects = world.objects();
         objects.retain(|name, _| !name.ends_with("web1") && !name.ends_with("web2"));
@@ -106,27 +106,27 @@ async fn a_failing_step_changes_nothing_and_only_it_runs_again() {
     };
     let before = lasting();
     for attempt in 1..=2 {
-        let error = world.deploy(&release(2, &[EXITS, CRASHES])).await.error;
+        let error = world.deploy(&revision(2, &[EXITS, CRASHES])).await.error;
         assert!(error.starts_with("service web2: it has failed: exit status 1"), "{error}");
         sleep(Duration::from_secs(60)).await;
         assert_eq!(lasting(), before);
         assert_eq!((world.starts("web1"), world.starts("web2")), (2, 1 + attempt));
     }
-    world.succeed(&release(2, &[EXITS, "exits:2"])).await;
+    world.succeed(&revision(2, &[EXITS, "exits:2"])).await;
     assert_eq!((world.starts("web1"), names(&world)), (2, "cron db web web1 web2 worker2".into()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_advice_to_restore_a_backup_names_only_the_step_that_has_failed() {
     let world = World::new().await;
-    world.succeed(&release(1, &[EXITS, EXITS])).await;
+    world.succeed(&revision(1, &[EXITS, EXITS])).await;
     let (id, volume, service_name) = ("before".into(), "data".into(), "db".into());
     let last = Some(Backup { id, volume, service_name, ..Default::default() });
     let kind = backup_run::Kind::Volumes.into();
     let status = BackupStatus { kind, volume: "data".into(), last, ..Default::default() };
     world.store.update(|tx| skep_records::save(tx, &status)).await.unwrap();
 
-    let warnings = world.deploy(&release(2, &["exits:2", CRASHES])).await.warnings;
+    let warnings = world.deploy(&revision(2, &["exits:2", CRASHES])).await.warnings;
 
     let advice = warnings.iter().filter_map(|it| it.split_once(" may have changed data"));
     let steps: Vec<_> = advice.map(|(step, _)| step).collect();
@@ -134,9 +134,9 @@ async fn the_advice_to_restore_a_backup_names_only_the_step_that_has_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_runs_no_step_and_the_next_release_does() {
+async fn a_rollback_runs_no_step_and_the_next_revision_does() {
     let world = World::new().await;
-    let (old, new) = (release(1, &["exits:1"]), release(2, &["exits:2"]));
+    let (old, new) = (revision(1, &["exits:1"]), revision(2, &["exits:2"]));
     for request in [&old, &new] {
         world.succeed(request).await;
     }
@@ -161,12 +161,12 @@ async fn a_rollback_runs_no_step_and_the_next_release_does() {
 #[tokio::test(start_paused = true)]
 async fn a_step_goes_with_its_lines_and_runs_again_for_a_service_that_was_removed() {
     let world = World::new().await;
-    world.succeed(&release(1, &[EXITS])).await;
+    world.succeed(&revision(1, &[EXITS])).await;
     let id = world.named::<Service>("web").unwrap().id.clone();
     world.store.update(|tx| skep_control::control::service::delete(tx, &id)).await.unwrap();
-    world.succeed(&release(1, &[EXITS])).await;
+    world.succeed(&revision(1, &[EXITS])).await;
     assert_eq!(world.starts("web1"), 2);
-    world.succeed(&DeploymentRequest { prune: false, ..release(1, &[]) }).await;
+    world.succeed(&DeploymentRequest { prune: false, ..revision(1, &[]) }).await;
     assert_eq!((world.starts("web"), names(&world)), (2, "cron db web worker1".into()));
 }
 
@@ -174,9 +174,9 @@ async fn a_step_goes_with_its_lines_and_runs_again_for_a_service_that_was_remove
 async fn a_new_controller_continues_after_every_write_and_each_step_runs_once() {
     for count in 0.. {
         let mut world = World::without_controller().await;
-        world.submit(&release(1, &[EXITS, EXITS])).await;
+        world.submit(&revision(1, &[EXITS, EXITS])).await;
         run_for(&world, usize::MAX).await;
-        let deployment = world.submit(&release(2, &[EXITS, EXITS])).await.deployment.unwrap();
+        let deployment = world.submit(&revision(2, &[EXITS, EXITS])).await.deployment.unwrap();
         let has_ended = run_for(&world, count).await > 0;
         sleep(Duration::from_secs(count as u64 % 2 * 20)).await;
         world.start_controller();
@@ -192,7 +192,7 @@ async fn a_new_controller_continues_after_every_write_and_each_step_runs_once() 
 #[tokio::test(start_paused = true)]
 async fn a_step_on_a_lost_node_fails_and_does_not_start_again() {
     let world = World::new().await;
-    let deployment = world.submit(&release(1, &["endless"])).await.deployment.unwrap();
+    let deployment = world.submit(&revision(1, &["endless"])).await.deployment.unwrap();
     sleep(Duration::from_secs(30)).await;
     let id = nodes_of(&world, "web1")[0].parse().unwrap();
     let lose = |node: &mut Node| node.status.as_mut().unwrap().set_state(node_status::State::Down);
@@ -206,10 +206,10 @@ async fn a_step_on_a_lost_node_fails_and_does_not_start_again() {
 #[tokio::test(start_paused = true)]
 async fn a_running_step_is_not_removed_before_it_ends() {
     let world = World::new().await;
-    world.submit(&release(1, &["endless"])).await;
+    world.submit(&revision(1, &["endless"])).await;
     sleep(Duration::from_secs(30)).await;
     world.deployer.cancel("shop").await.unwrap();
-    let error = world.deploy(&release(1, &[])).await.error;
+    let error = world.deploy(&revision(1, &[])).await.error;
     assert!(error.ends_with("not removed, because a step has not ended: web1"), "{error}");
     let view = world.store.view();
     assert!(view.all::<Task>().any(|task| service_name(task) == "web1" && is_on_worker(task)));
@@ -263,7 +263,7 @@ async fn a_renamed_database_that_a_step_needs_does_not_wait_for_the_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_image_update_runs_the_steps_of_the_running_release_although_its_deployment_failed() {
+async fn an_image_update_runs_the_steps_of_the_running_revision_although_its_deployment_failed() {
     let world = World::new().await;
     let stack = |image, step, worker| {
         let worker = service("worker", worker).after("web", Healthy, false);

@@ -60,9 +60,9 @@ fn conflict(
             |it: &&NetworkAttachment| it.network.as_ref().is_some_and(|n| n.id == network.id);
         attachments.iter().filter(here).flat_map(|it| &it.addresses).any(is_it)
     };
-    let in_use = |holder: String| {
+    let in_use = |assignee: String| {
         Some(format!(
-            "is in use by {holder}; choose another, or first remove the services of network {}, as with 'skep down'",
+            "is in use by {assignee}; choose another, or first remove the services of network {}, as with 'skep down'",
             names::network(network)
         ))
     };

@@ -282,8 +282,8 @@ async fn a_backup_that_hangs_ends_at_its_timeout() {
 #[tokio::test(start_paused = true)]
 async fn only_a_node_with_a_labelled_volume_gets_the_keys_of_the_storage() {
     let swarm = Swarm::with_backup().await;
-    let holders = || swarm.backups.summary().unwrap().key_holders.unwrap().node_ids;
-    assert_eq!(holders(), ["node1"]);
+    let recipients = || swarm.backups.summary().unwrap().key_recipients.unwrap().node_ids;
+    assert_eq!(recipients(), ["node1"]);
     let run = swarm.start_restore("node2", true).await.unwrap();
     swarm.until_run(run, RunPhase::Done).await;
     for (password, storage_key, expected) in [
@@ -295,7 +295,7 @@ async fn only_a_node_with_a_labelled_volume_gets_the_keys_of_the_storage() {
         let access = Some(ResticAccess { url, password, ssh_key, ..Default::default() });
         let request = AddRepositoryRequest { access, replace: true, settings: None };
         swarm.backups.add(request).await.unwrap();
-        assert_eq!(holders(), expected);
+        assert_eq!(recipients(), expected);
     }
 }
 

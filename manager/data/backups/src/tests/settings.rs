@@ -3,7 +3,7 @@
 use skep_proto::swarmkit::{Node, NodeRole};
 
 use super::*;
-use crate::keys::holders_after;
+use crate::keys::recipients_after;
 
 fn replacement(url: &str, password: &str) -> AddRepositoryRequest {
     let access = ResticAccess { url: url.into(), password: password.into(), ..Default::default() };
@@ -94,27 +94,33 @@ async fn the_key_that_all_nodes_got_is_removed_on_request_and_named_until_then()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_manager_is_recorded_as_a_holder_of_the_keys() {
+async fn a_new_manager_is_recorded_as_a_recipient_of_the_keys() {
     let swarm = Swarm::with_backup().await;
     let promote = |node: &mut Node| node.spec.as_mut().unwrap().set_desired_role(NodeRole::Manager);
     swarm.change_node("node3", promote).await;
     pass(11).await;
-    assert_eq!(swarm.backups.summary().unwrap().key_holders.unwrap().node_ids, ["node1", "node3"]);
+    assert_eq!(
+        swarm.backups.summary().unwrap().key_recipients.unwrap().node_ids,
+        ["node1", "node3"]
+    );
 }
 
 #[test]
-fn holders_count_until_both_the_password_and_the_keys_of_the_storage_have_changed() {
+fn recipients_count_until_both_the_password_and_the_keys_of_the_storage_have_changed() {
     let access = |password: &str, key: &str| ResticAccess {
         password: password.into(),
         environment: [("KEY".into(), key.into())].into(),
         ..Default::default()
     };
-    let key_holders = Some(KeyHolders { node_ids: vec!["node1".into()] });
-    let old =
-        BackupRepository { access: Some(access("old", "old")), key_holders, ..Default::default() };
+    let key_recipients = Some(KeyRecipients { node_ids: vec!["node1".into()] });
+    let old = BackupRepository {
+        access: Some(access("old", "old")),
+        key_recipients,
+        ..Default::default()
+    };
     for (password, key, count) in [("old", "new", 1), ("new", "old", 1), ("new", "new", 0)] {
-        let holders = holders_after(Some(&old), &access(password, key)).unwrap();
-        assert_eq!(holders.node_ids.len(), count, "{password} {key}");
+        let recipients = recipients_after(Some(&old), &access(password, key)).unwrap();
+        assert_eq!(recipients.node_ids.len(), count, "{password} {key}");
     }
 }
 

@@ -43,7 +43,7 @@ async fn a_lost_layer_comes_back_from_any_snapshot_that_has_it() {
 async fn a_layer_in_use_that_no_snapshot_has_is_an_error() {
     let Some((world, _)) = world_with_service().await else { return };
     let mut image = world.records().remove(0);
-    image.holders.clear();
+    image.keepers.clear();
     world.save(&image).await;
     world.set_down(&["b", "c"]);
     world.managers[0].catch_up().await.unwrap();

@@ -1,4 +1,4 @@
-//! Which managers count as holders of an image.
+//! Which managers count as keepers of an image.
 
 use std::fs;
 
@@ -85,19 +85,19 @@ async fn a_scrub_removes_only_damaged_files() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_manager_counts_as_a_holder_only_if_it_was_one() {
+async fn a_silent_manager_counts_as_a_keeper_only_if_it_was_one() {
     let world = World::new().await;
     world.set_down(&["c"]);
     world.push(0, "shop", &["layer"]).await.unwrap();
     world.set_down(&["b", "c"]);
     fs::remove_file(world.path(0, "layer")).unwrap();
     tokio::spawn(world.managers[0].clone().lead());
-    world.until(|| world.records()[0].holders != ["a", "b"]).await;
-    assert_eq!(world.records()[0].holders, ["b"]);
+    world.until(|| world.records()[0].keepers != ["a", "b"]).await;
+    assert_eq!(world.records()[0].keepers, ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_of_the_holders_does_not_undo_a_later_push() {
+async fn a_check_of_the_keepers_does_not_undo_a_later_push() {
     let world = World::new().await;
     world.set_down(&["c"]);
     let image = world.push(0, "shop", &["layer"]).await.unwrap();
@@ -107,7 +107,7 @@ async fn a_check_of_the_holders_does_not_undo_a_later_push() {
     assert!(futures::poll!(&mut lead).is_pending());
     world.save(&SwarmImage { tags: vec!["2".into()], ..image }).await;
     tokio::spawn(lead);
-    world.until(|| world.records()[0].holders == ["b"]).await;
+    world.until(|| world.records()[0].keepers == ["b"]).await;
     assert_eq!(world.records()[0].tags, ["2"]);
 }
 

@@ -31,12 +31,12 @@ async fn an_image_is_stored_once_a_majority_has_it_and_the_rest_catches_up() {
 
     world.set_down(&["c"]);
     let image = world.push(1, "shop", &["base", "one"]).await.unwrap();
-    assert_eq!((image.holders.join(" "), &*image.token), ("a b".into(), ""));
+    assert_eq!((image.keepers.join(" "), &*image.token), ("a b".into(), ""));
     assert_eq!(world.push(0, "shop", &["base", "one"]).await.unwrap().digest, image.digest);
 
     world.set_down(&[]);
     let _loops = world.run();
-    world.until(|| world.records()[0].holders.len() == 3).await;
+    world.until(|| world.records()[0].keepers.len() == 3).await;
     assert_eq!(world.file_counts(), [4, 4, 4]);
 }
 
@@ -168,11 +168,11 @@ async fn a_removal_during_a_push_takes_no_layer_that_both_images_have() {
         for manager in &world.managers {
             manager.sweep().await.unwrap();
         }
-        let mut holders = 0;
+        let mut keepers = 0;
         for manager in &world.managers {
-            holders +=
+            keepers +=
                 usize::from(manager.lacking("shop", image.blobs.clone()).await.unwrap().is_empty());
         }
-        assert!(holders >= 2, "after {yields}");
+        assert!(keepers >= 2, "after {yields}");
     }
 }

@@ -104,7 +104,7 @@ async fn a_jump_of_the_date_expires_no_image_at_once() {
     let world = World::new().await;
     world.push(0, "shop", &["layer"]).await.unwrap();
     let _loops = world.run();
-    world.until(|| world.records()[0].holders.len() == 3).await;
+    world.until(|| world.records()[0].keepers.len() == 3).await;
     tokio::time::sleep(LEASE / 100).await;
     *world.date_offset.lock() = LEASE * 100;
     // This wakes the leader.

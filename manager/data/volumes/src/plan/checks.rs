@@ -180,7 +180,7 @@ pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
             && !is_global(&user.service)
             && needs_local_data(&user.service)
             && !pins::is_pinned(tables, name)
-            && (user.is_active() || copies::holders(tables, name).any(|node| node.id == node_id))
+            && (user.is_active() || copies::keepers(tables, name).any(|node| node.id == node_id))
 }
 
 /// Returns `names` and all other volumes on the node that their users and data groups need, sorted.

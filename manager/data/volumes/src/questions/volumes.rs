@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use skep_deployer::release::files::{self, Running};
+use skep_deployer::revision::files::{self, Running};
 use skep_objects::{labels, names, task::is_alive};
 use skep_placement::{Question, pins_to_check};
 use skep_proto::{
@@ -26,7 +26,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may take to answer if it has no container of an earlier task. This is long
 /// enough for a restart of `skepd`.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a task waits for the files of its release. A node changes them within a second or two.
+/// How long a task waits for the files of its revision. A node changes them within a second or two.
 const FILES_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -65,7 +65,7 @@ impl Answerer {
         Ok(self.volumes.store.update(answer).await?)
     }
 
-    /// Waits until the volumes have the files of the release that their services have returned to.
+    /// Waits until the volumes have the files of the revision that their services have returned to.
     async fn until_files_follow(&self, stack: &str, names: &[String]) {
         while files::due(&self.volumes.store.view(), stack, Running::Continues)
             .is_ok_and(|due| due.iter().any(|list| names.contains(&list.volume)))

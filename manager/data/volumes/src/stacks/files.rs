@@ -1,4 +1,4 @@
-//! Gives a volume the files of a release.
+//! Gives a volume the files of a revision.
 //!
 //! 1. Compare the wanted list with the stored one. Without a change, only store it.
 //! 2. Ask each node with the volume whether tasks have changed the same files. If so, stop.
@@ -37,7 +37,7 @@ const LISTS_MAX: usize = 1_000;
 const TOO_MANY: &str = "the project has too many files in volumes; put some into images";
 const FRAME_BYTES: usize = 256 << 10;
 
-/// Stands for the release of a list while its files are being changed. No release has it.
+/// Stands for the revision of a list while its files are being changed. No revision has it.
 const UNFINISHED: &[u8] = b"-";
 
 /// The options of a merge of files into a volume.
@@ -68,7 +68,7 @@ impl Volumes {
         contents: BTreeMap<String, Vec<u8>>,
     ) -> Result<MergedFiles> {
         let mut wanted = request.wanted.clone().unwrap_or_default();
-        wanted.release.clear();
+        wanted.revision.clear();
         wanted.packed_files.clear();
         let view = self.store.view();
         let stored = volume_files::of_stack(&view, &wanted.stack)?;
@@ -99,8 +99,8 @@ impl Volumes {
         Ok(merged)
     }
 
-    /// Gives a volume the files of a release, whose content its nodes have.
-    pub async fn merge_release(
+    /// Gives a volume the files of a revision, whose content its nodes have.
+    pub async fn merge_revision(
         &self,
         wanted: VolumeFiles,
         forced: &[String],
@@ -139,7 +139,7 @@ impl Volumes {
 
             let wanted = VolumeFiles {
                 files: volume_files::with_earlier_code(&current, &earlier.files),
-                release: Bytes::new(),
+                revision: Bytes::new(),
                 ..current.clone()
             };
             let options =
@@ -182,7 +182,7 @@ impl Volumes {
             Merge { changes, dry_run: true, is_partial: true, is_staged: options.is_staged };
         let mut found = self.on_all_nodes(&name, &merge).await?;
 
-        // After a restore, a task may have put a file of its own where an old release had one.
+        // After a restore, a task may have put a file of its own where an old revision had one.
         let wanted_paths = BTreeSet::from_iter(wanted.files.iter().map(|file| &file.path));
         let mut spared: BTreeSet<String> = (found.conflicts)
             .extract_if(.., |path| !known_paths.contains(path) && !wanted_paths.contains(path))
@@ -197,7 +197,7 @@ impl Volumes {
         }
         if is_blocked && !options.is_partial {
             // A client reads the obstacles from the answer. A deployment must fail.
-            if wanted.release.is_empty() {
+            if wanted.revision.is_empty() {
                 return Ok(found);
             }
             return refuse(
@@ -211,10 +211,10 @@ impl Volumes {
         merge.changes.retain(|change| !spared.contains(&change.path));
         (merge.dry_run, merge.is_partial) = (false, options.is_partial);
 
-        let release = if wanted.release.is_empty() { &[] } else { UNFINISHED };
+        let revision = if wanted.revision.is_empty() { &[] } else { UNFINISHED };
         let pending = VolumeFiles {
             files: volume_files::during(&current.files, &merge.changes),
-            release: release.into(),
+            revision: revision.into(),
             replaced_at: current.replaced_at,
             ..wanted.clone()
         };
@@ -267,7 +267,7 @@ impl Volumes {
         if wanted.replaced_at == current.replaced_at {
             return Ok(None);
         }
-        let earlier = skep_deployer::release::files::earlier(&view, &wanted.stack, &wanted.volume);
+        let earlier = skep_deployer::revision::files::earlier(&view, &wanted.stack, &wanted.volume);
         let earlier = earlier.or_else(|why| refuse(why.to_string()))?;
         let possible = volume_files::after_replacement(&current.files, wanted, &earlier);
         Ok(Some(volume_files::changes(&possible, &wanted.files, forced)))

@@ -120,7 +120,7 @@ impl Volumes {
 
     fn nodes_to_ask(&self, volume_names: &[String]) -> Vec<Arc<Node>> {
         let (view, samples) = (self.store.view(), self.reports.samples());
-        let with_volume = volume_names.iter().flat_map(|name| copies::holders(&view, name));
+        let with_volume = volume_names.iter().flat_map(|name| copies::keepers(&view, name));
         let mut seen = BTreeSet::new();
         with_volume
             .chain(machines(&view))

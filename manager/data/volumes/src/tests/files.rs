@@ -81,7 +81,7 @@ async fn a_dry_run_only_compares() {
     let outcome = Outcome { written: vec!["index.php".into()], ..Default::default() };
     let volumes = swarm.answering(vec![outcome; 2]);
     let options = MergeOptions { dry_run: true, ..Default::default() };
-    let merged = volumes.merge_release(list("new"), &[], options).await.unwrap();
+    let merged = volumes.merge_revision(list("new"), &[], options).await.unwrap();
     assert_eq!(merged.written, ["index.php"]);
     assert_eq!(swarm.lists(), [list("old")]);
 }
@@ -95,11 +95,11 @@ async fn a_client_learns_which_files_a_task_has_changed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_fails_if_a_task_has_changed_its_files() {
+async fn a_revision_fails_if_a_task_has_changed_its_files() {
     let swarm = Swarm::with_list(&list("old")).await;
     let volumes = swarm.answering(vec![conflict()]);
-    let release = VolumeFiles { release: "2".into(), ..list("new") };
-    let merged = volumes.merge_release(release, &[], MergeOptions::default()).await;
+    let revision = VolumeFiles { revision: "2".into(), ..list("new") };
+    let merged = volumes.merge_revision(revision, &[], MergeOptions::default()).await;
     assert_refused(merged, "a task has changed them");
 }
 
@@ -112,7 +112,7 @@ async fn a_merge_fails_if_a_task_changes_a_file_after_the_comparison() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_leaves_out_a_volume_that_has_the_earlier_files() {
-    let current = VolumeFiles { has_changed: true, release: "2".into(), ..list("old") };
+    let current = VolumeFiles { has_changed: true, revision: "2".into(), ..list("old") };
     let swarm = Swarm::with_list(&current).await;
     let files = Some(ProjectFiles { volume_files: vec![list("old")], ..Default::default() });
     let earlier = DeploymentFiles { stack: "shop".into(), number: 1, files, ..Default::default() };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_objects::volumes::data_group::outline;
-use skep_placement::{Members, release};
+use skep_placement::{Members, free_slots};
 use skep_records::save;
 
 use super::*;
@@ -134,14 +134,14 @@ async fn a_group_returns_to_its_data_after_a_removal_and_a_move() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_waits_for_its_node_until_it_is_released_as_a_whole() {
+async fn a_group_waits_for_its_node_until_it_is_freed_as_a_whole() {
     let swarm = Swarm::with_chain().await;
-    let release = async || swarm.store.update(|tx| release(tx, "shop_c", None, None)).await;
-    assert!(release().await.unwrap_err().to_string().contains("only as a whole"));
+    let free = async || swarm.store.update(|tx| free_slots(tx, "shop_c", None, None)).await;
+    assert!(free().await.unwrap_err().to_string().contains("only as a whole"));
     swarm.lose("node1").await;
     pass(60).await;
     NAMES.iter().for_each(|name| swarm.assert_waits(name, "waiting for node node1"));
-    assert_eq!(release().await.unwrap().len(), 3);
+    assert_eq!(free().await.unwrap().len(), 3);
     pass(60).await;
     assert_ne!(swarm.node_of_chain(), "node1");
 }

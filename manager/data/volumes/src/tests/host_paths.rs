@@ -1,6 +1,6 @@
 //! The sources of bind mounts.
 
-use skep_placement::release;
+use skep_placement::free_slots;
 
 use super::*;
 
@@ -108,7 +108,7 @@ async fn a_path_that_has_gone_is_not_created_again() {
 
     swarm.lose("node2").await;
     pass(30).await;
-    swarm.store.update(|tx| release(tx, "shop_db", None, None)).await.unwrap();
+    swarm.store.update(|tx| free_slots(tx, "shop_db", None, None)).await.unwrap();
     pass(30).await;
     assert!(["node1", "node3"].contains(&swarm.nodes_of("shop_db").as_str()));
 }

@@ -321,9 +321,9 @@ fn shared_key(tables: &Tables, repository: &BackupRepository) -> Option<Finding>
     let is_manager =
         |id: &String| tables.get_text::<Node>(id).is_some_and(|it| has_managers_state(it));
     if repository
-        .key_holders
+        .key_recipients
         .as_ref()
-        .is_some_and(|holders| holders.node_ids.iter().all(is_manager))
+        .is_some_and(|recipients| recipients.node_ids.iter().all(is_manager))
     {
         return None;
     }

@@ -181,7 +181,7 @@ impl Frontend {
         self.leader.complete(RaftLeader::new(raft.clone()));
 
         let group: Arc<dyn RaftGroup> = Arc::new(RaftGroupHandle::new(raft.clone(), pool.clone()));
-        let gossip_port = Arc::new(watch::Sender::new(gossip::GossipPortHolder::default()));
+        let gossip_port = Arc::new(watch::Sender::new(gossip::GossipPortOwner::default()));
         let gossip = gossip::run(
             store.clone(),
             Arc::clone(&group),

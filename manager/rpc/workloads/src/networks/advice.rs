@@ -11,7 +11,7 @@ pub fn advice(tables: &Tables, network_ids: &[String]) -> Vec<String> {
     if network_ids.is_empty() {
         return Vec::new();
     }
-    let request = NetworkUsageRequest { network_ids: network_ids.to_vec(), holders: false };
+    let request = NetworkUsageRequest { network_ids: network_ids.to_vec(), assignees: false };
     let mut networks = usage(tables, &request).networks;
     networks.retain(|network| !network.node_local);
     networks.sort_by_key(|network| full(network).is_empty());

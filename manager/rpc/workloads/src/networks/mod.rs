@@ -1,13 +1,13 @@
 //! Queries about networks: address usage, and consistency of the allocations.
 //!
-//! `holders` collects the owners of all addresses, `usage` builds the answer, and `advice` says
+//! `assignees` collects the owners of all addresses, `usage` builds the answer, and `advice` says
 //! what helps a task that waits for an address. All are pure functions of the stored objects and do
 //! not use the running allocator, so every up-to-date manager gives the same answer. They read
 //! every service, task and node. Only warnings about full networks, which clients ask for often,
 //! come from the allocator.
 
 mod advice;
-mod holders;
+mod assignees;
 mod service;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Usage as text: a cluster in, what an operator is told out.
 
 use skep_proto::{
-    skep::{AddressHolder, NetworkUsageRequest},
+    skep::{AddressAssignee, NetworkUsageRequest},
     swarmkit::{
         Annotations, Driver, Endpoint, EndpointSpec, IpamConfig, IpamOptions, Network,
         NetworkAttachment, NetworkAttachmentConfig, NetworkAttachmentSpec, NetworkSpec, Node,
@@ -126,7 +126,7 @@ async fn view(
 fn told(view: &View, ids: &[&str]) -> String {
     let request = NetworkUsageRequest {
         network_ids: ids.iter().map(|id| (*id).into()).collect(),
-        holders: true,
+        assignees: true,
     };
 
     let mut text = String::new();
@@ -151,9 +151,9 @@ fn told(view: &View, ids: &[&str]) -> String {
                 subnet.free
             );
         }
-        for holder in network.holders {
-            let kind = holder.kind().as_str_name().trim_start_matches("ADDRESS_HOLDER_KIND_");
-            let AddressHolder { address, id, name, hostname, .. } = holder;
+        for assignee in network.assignees {
+            let kind = assignee.kind().as_str_name().trim_start_matches("ADDRESS_ASSIGNEE_KIND_");
+            let AddressAssignee { address, id, name, hostname, .. } = assignee;
             text += format!("  {address} {kind} {id} {name} {hostname}").trim_end();
             text += "\n";
         }
@@ -162,7 +162,7 @@ fn told(view: &View, ids: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn each_address_of_a_network_has_its_holder() {
+async fn each_address_of_a_network_has_its_assignee() {
     let mut by_hand = task("hand", 0, vec![attached("span", &["10.0.1.9/24"])]);
     let runtime = Runtime::Attachment(NetworkAttachmentSpec { container_id: "c0ffee".into() });
     let spec = TaskSpec { runtime: Some(runtime), ..on(&["span"]) };

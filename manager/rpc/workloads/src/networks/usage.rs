@@ -8,10 +8,10 @@ use skep_proto::{
 };
 use skep_store::{Object as _, Tables};
 
-use super::holders::{Use, gather, told};
+use super::assignees::{Use, gather, told};
 
-/// Holders of addresses in one answer: some 200 KiB.
-const HOLDERS_TOLD_MAX: usize = 1_000;
+/// Assignees of addresses in one answer: some 200 KiB.
+const ASSIGNEES_TOLD_MAX: usize = 1_000;
 /// Reports the usage of the requested networks, or of all if the request names none.
 pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResponse {
     let mut networks: Vec<&Network> = match request.network_ids.as_slice() {
@@ -23,14 +23,14 @@ pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResp
 
     let mut uses = gather(tables, &networks);
     let mut allocations = AllocationView::of(tables);
-    let mut room = if request.holders { HOLDERS_TOLD_MAX } else { 0 };
+    let mut room = if request.assignees { ASSIGNEES_TOLD_MAX } else { 0 };
     let networks = networks.into_iter().map(|network| {
         let Use { mut held, services, tasks, nodes } =
             uses.remove(network.id.as_str()).unwrap_or_default();
         held.sort_by_key(|(address, _)| *address);
-        let holders = held.iter().take(room).map(|(address, who)| told(tables, *address, *who));
-        let holders: Vec<_> = holders.collect();
-        room -= holders.len();
+        let assignees = held.iter().take(room).map(|(address, who)| told(tables, *address, *who));
+        let assignees: Vec<_> = assignees.collect();
+        room -= assignees.len();
 
         let (subnets, waits) = state(&mut allocations, network);
         NetworkUsage {
@@ -42,8 +42,8 @@ pub fn usage(tables: &Tables, request: &NetworkUsageRequest) -> NetworkUsageResp
             services_total: services,
             tasks_total: tasks,
             nodes_total: nodes,
-            holders,
-            holders_total: held.len() as u64,
+            assignees,
+            assignees_total: held.len() as u64,
         }
     });
     NetworkUsageResponse { networks: networks.collect() }

@@ -15,7 +15,7 @@ use skep_orchestrator::{
     canary::{self, CanaryUpdate},
     revisions,
 };
-use skep_placement::ReleaseError;
+use skep_placement::FreeError;
 use skep_proto::{
     canary::step_message,
     role_constraint::as_written,
@@ -68,16 +68,16 @@ impl WorkloadsService {
     }
 }
 
-fn release(
+fn free_slots(
     tx: &mut Tx,
     request: &ReleaseSlotsRequest,
 ) -> Result<ReleaseSlotsResponse, ControlError> {
     let ReleaseSlotsRequest { service_name, slot, to_node_id } = request;
     let to = (!to_node_id.is_empty()).then(|| stored::<Node>(tx, to_node_id)).transpose()?;
-    match skep_placement::release(tx, service_name, *slot, to) {
+    match skep_placement::free_slots(tx, service_name, *slot, to) {
         Ok(slots) => Ok(ReleaseSlotsResponse { slots }),
-        Err(ReleaseError::Refused(why)) => Err(ControlError::Precondition(why)),
-        Err(ReleaseError::Record(error)) => Err(error.into()),
+        Err(FreeError::Refused(why)) => Err(ControlError::Precondition(why)),
+        Err(FreeError::Record(error)) => Err(error.into()),
     }
 }
 
@@ -87,7 +87,7 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<ReleaseSlotsRequest>,
     ) -> Result<Response<ReleaseSlotsResponse>, Status> {
-        self.write(&request, |tx| release(tx, request.get_ref())).await
+        self.write(&request, |tx| free_slots(tx, request.get_ref())).await
     }
 
     async fn plan_release(
@@ -97,7 +97,7 @@ impl Workloads for WorkloadsService {
         let mut planned = None;
         let refused = self
             .write(&request, |tx| {
-                planned = Some(release(tx, request.get_ref())?);
+                planned = Some(free_slots(tx, request.get_ref())?);
                 // An error discards the changes of the transaction.
                 Err(ControlError::Precondition("this is a dry run".to_owned()))
             })

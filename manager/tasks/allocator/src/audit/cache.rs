@@ -5,7 +5,7 @@ use skep_store::Tables;
 use super::{
     Finding,
     networks::Networks,
-    objects::{Holders, is_same_holder},
+    objects::{Assignees, is_same_assignee},
 };
 use crate::{ipam::Ipam, vxlan::VxlanIds};
 
@@ -15,22 +15,25 @@ pub fn compare(tables: &Tables, ipam: &Ipam, vxlan: &VxlanIds) -> Vec<Finding> {
     // Inconsistencies within the tables are reported by the audit.
     let mut ignored = Vec::new();
     let networks = Networks::of(tables, &mut ignored);
-    let held = Holders::of(tables, &networks, &mut ignored);
+    let held = Assignees::of(tables, &networks, &mut ignored);
     let mut findings = Vec::new();
     for network in ipam.networks() {
-        for (address, holder) in ipam.held(&network) {
-            if held.get(&(network, address)).is_none_or(|it| !is_same_holder(tables, holder, *it)) {
-                findings.push(Finding::AddressLeaked { network, address, holder });
+        for (address, assignee) in ipam.held(&network) {
+            if held
+                .get(&(network, address))
+                .is_none_or(|it| !is_same_assignee(tables, assignee, *it))
+            {
+                findings.push(Finding::AddressLeaked { network, address, assignee });
             }
         }
     }
-    for ((network, address), holder) in held {
+    for ((network, address), assignee) in held {
         let known = ipam.owner(&network, address);
         // Services and nodes are about to lose addresses of a removed network.
-        if known.is_none_or(|it| !is_same_holder(tables, it, holder))
+        if known.is_none_or(|it| !is_same_assignee(tables, it, assignee))
             && networks.0.contains_key(&network)
         {
-            findings.push(Finding::AddressForgotten { network, address, holder, known });
+            findings.push(Finding::AddressForgotten { network, address, assignee, known });
         }
     }
     for (vxlan_id, network) in vxlan.held() {

@@ -27,8 +27,8 @@ pub enum Finding {
     },
     /// The address is in none of the network's subnets, so it is unreachable.
     #[error(
-        "network {network}: {holder} holds address {address}, which is in none of its subnets; {}",
-        renew(holder)
+        "network {network}: {assignee} holds address {address}, which is in none of its subnets; {}",
+        renew(assignee)
     )]
     AddressOutside {
         /// The network.
@@ -36,15 +36,15 @@ pub enum Finding {
         /// The address.
         address: IpAddr,
         /// The owner of the address.
-        holder: Owner,
+        assignee: Owner,
     },
     /// Something is no address, subnet or number.
-    #[error("network {network}: {holder} has {text:?}, which is not {what}; {}", renew(holder))]
+    #[error("network {network}: {assignee} has {text:?}, which is not {what}; {}", renew(assignee))]
     Unreadable {
         /// The network.
         network: NetworkId,
         /// The object that has the unreadable text.
-        holder: Owner,
+        assignee: Owner,
         /// The expected kind of text.
         what: &'static str,
         /// The text that cannot be parsed.
@@ -89,12 +89,12 @@ pub enum Finding {
         other: ServiceId,
     },
     /// An object is attached to a removed network.
-    #[error("{holder} is attached to network {network}, which is gone; {}", renew(holder))]
+    #[error("{assignee} is attached to network {network}, which is gone; {}", renew(assignee))]
     NetworkGone {
         /// The network that was removed.
         network: NetworkId,
         /// The object that is still attached to it.
-        holder: Owner,
+        assignee: Owner,
     },
     /// A task was let through to the scheduler without an address.
     #[error("network {network}: task {task} has no address; {}", renew(&Owner::Task(*task)))]
@@ -151,7 +151,7 @@ pub enum Finding {
     },
     /// The cache has an address that no object has.
     #[error(
-        "network {network}: the leader holds address {address} for {holder}, which has it no more; a new leader frees it"
+        "network {network}: the leader holds address {address} for {assignee}, which has it no more; a new leader frees it"
     )]
     AddressLeaked {
         /// The network.
@@ -159,11 +159,11 @@ pub enum Finding {
         /// The address.
         address: IpAddr,
         /// The owner in the cache.
-        holder: Owner,
+        assignee: Owner,
     },
     /// An object has an address that the cache considers free, so it may be allocated again.
     #[error(
-        "network {network}: {holder} has address {address}, which the leader takes for {}; a new leader sets it right",
+        "network {network}: {assignee} has address {address}, which the leader takes for {}; a new leader sets it right",
         by_another(known)
     )]
     AddressForgotten {
@@ -172,7 +172,7 @@ pub enum Finding {
         /// The address.
         address: IpAddr,
         /// The object that has the address in the store.
-        holder: Owner,
+        assignee: Owner,
         /// The owner in the cache, if any.
         known: Option<Owner>,
     },
@@ -230,7 +230,7 @@ impl Finding {
                 | Finding::ServiceNeedsNoAddress { .. }
                 | Finding::NodeLacksAddress { .. }
                 | Finding::NodeNeedsNoAddress { .. }
-                | Finding::NetworkGone { holder: Owner::Service(_) | Owner::Node(_), .. }
+                | Finding::NetworkGone { assignee: Owner::Service(_) | Owner::Node(_), .. }
         )
     }
 
@@ -244,12 +244,12 @@ impl Finding {
                     .flatten()
                     .collect()
             }
-            Finding::AddressOutside { network, holder, .. }
-            | Finding::Unreadable { network, holder, .. }
-            | Finding::NetworkGone { network, holder }
-            | Finding::AddressLeaked { network, holder, .. }
-            | Finding::AddressForgotten { network, holder, .. } => {
-                [Some(network.to_string()), id_of(holder)].into_iter().flatten().collect()
+            Finding::AddressOutside { network, assignee, .. }
+            | Finding::Unreadable { network, assignee, .. }
+            | Finding::NetworkGone { network, assignee }
+            | Finding::AddressLeaked { network, assignee, .. }
+            | Finding::AddressForgotten { network, assignee, .. } => {
+                [Some(network.to_string()), id_of(assignee)].into_iter().flatten().collect()
             }
             Finding::SubnetsOverlap { one, other, .. }
             | Finding::VxlanIdTwice { one, other, .. } => texts(&[one, other]),

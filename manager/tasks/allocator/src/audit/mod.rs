@@ -23,14 +23,14 @@ use skep_store::Tables;
 pub use cache::compare;
 pub use finding::Finding;
 use networks::Networks;
-use objects::Holders;
+use objects::Assignees;
 
 /// Returns all inconsistencies in the allocations of these tables. Those that may be transient come
 /// last.
 pub fn audit(tables: &Tables) -> Vec<Finding> {
     let mut findings = Vec::new();
     let networks = Networks::of(tables, &mut findings);
-    Holders::of(tables, &networks, &mut findings);
+    Assignees::of(tables, &networks, &mut findings);
     ports(tables, &mut findings);
     findings.sort();
     findings.dedup();

@@ -66,8 +66,8 @@ impl Networks {
             while around.last().is_some_and(|(outer, _)| !outer.contains(&net)) {
                 around.pop();
             }
-            if let Some((outer, holder)) = around.last() {
-                let (one, one_net) = (*holder, *outer);
+            if let Some((outer, assignee)) = around.last() {
+                let (one, one_net) = (*assignee, *outer);
                 findings.push(Finding::SubnetsOverlap { one, one_net, other: id, other_net: net });
             }
             around.push((net, id));
@@ -98,8 +98,8 @@ fn overlay(
     is_gone: bool,
     findings: &mut Vec<Finding>,
 ) -> Overlay {
-    let mut unreadable = |holder, what, text: &str| {
-        findings.push(Finding::Unreadable { network: id, holder, what, text: text.to_owned() });
+    let mut unreadable = |assignee, what, text: &str| {
+        findings.push(Finding::Unreadable { network: id, assignee, what, text: text.to_owned() });
     };
     let mut overlay = Overlay {
         subnets: Vec::new(),
@@ -117,14 +117,14 @@ fn overlay(
         }
         let gateway = (!config.gateway.is_empty()).then_some((Owner::Gateway, &config.gateway));
         let reserved = config.reserved.values().map(|text| (Owner::Reserved, text));
-        for (holder, text) in reserved.chain(gateway) {
+        for (assignee, text) in reserved.chain(gateway) {
             match text.parse::<IpAddr>() {
                 // A reserved address that is the gateway is the gateway's.
-                Ok(address) if holder == Owner::Reserved && *text == config.gateway => {
+                Ok(address) if assignee == Owner::Reserved && *text == config.gateway => {
                     overlay.own.push((address, Owner::Gateway));
                 }
-                Ok(address) => overlay.own.push((address, holder)),
-                Err(_) => unreadable(holder, "an address", text),
+                Ok(address) => overlay.own.push((address, assignee)),
+                Err(_) => unreadable(assignee, "an address", text),
             }
         }
         let taken = engine_load_balancer_address(config);

@@ -27,14 +27,14 @@ use super::{
 use crate::ipam::Owner;
 
 /// The owner of each address. Of two owners the first one counts.
-pub(super) struct Holders<'a> {
+pub(super) struct Assignees<'a> {
     tables: &'a Tables,
     networks: &'a Networks,
     findings: &'a mut Vec<Finding>,
     pub held: BTreeMap<(NetworkId, IpAddr), Owner>,
 }
 
-impl<'a> Holders<'a> {
+impl<'a> Assignees<'a> {
     /// Returns the owner of each address in the tables, and adds problems to `findings`. Networks
     /// are read first, then services, nodes and tasks.
     pub fn of(
@@ -42,21 +42,21 @@ impl<'a> Holders<'a> {
         networks: &'a Networks,
         findings: &'a mut Vec<Finding>,
     ) -> BTreeMap<(NetworkId, IpAddr), Owner> {
-        let mut holders = Holders { tables, networks, findings, held: BTreeMap::new() };
+        let mut assignees = Assignees { tables, networks, findings, held: BTreeMap::new() };
         for (id, network) in &networks.0 {
             for (address, owner) in &network.own {
-                holders.hold(*id, *address, *owner);
+                assignees.hold(*id, *address, *owner);
             }
         }
         for service in tables.all::<Service>() {
             let Ok(id) = service.id.parse() else { continue };
-            holders.service(id, service);
+            assignees.service(id, service);
         }
-        holders.nodes();
+        assignees.nodes();
         for task in tables.all::<Task>().filter(|task| !has_ended(task)) {
-            holders.task(task);
+            assignees.task(task);
         }
-        holders.held
+        assignees.held
     }
 
     fn service(&mut self, id: ServiceId, service: &Service) {
@@ -79,7 +79,7 @@ impl<'a> Holders<'a> {
                 continue;
             }
             if known.is_none() {
-                self.findings.push(Finding::NetworkGone { network, holder: Owner::Service(id) });
+                self.findings.push(Finding::NetworkGone { network, assignee: Owner::Service(id) });
             }
             if vip.addr.is_empty() {
                 // The network is, or was, one that nodes make by themselves, or it lacks an
@@ -163,7 +163,7 @@ impl<'a> Holders<'a> {
             return false;
         }
         if self.tables.get::<Network>(&network).is_none() {
-            self.findings.push(Finding::NetworkGone { network, holder: owner });
+            self.findings.push(Finding::NetworkGone { network, assignee: owner });
         }
         for text in &attachment.addresses {
             self.read(network, text, owner);
@@ -176,7 +176,7 @@ impl<'a> Holders<'a> {
             Ok(address) => self.hold(network, address, owner),
             Err(_) => self.findings.push(Finding::Unreadable {
                 network,
-                holder: owner,
+                assignee: owner,
                 what: "an address",
                 text: text.to_owned(),
             }),
@@ -185,13 +185,13 @@ impl<'a> Holders<'a> {
 
     fn hold(&mut self, network: NetworkId, address: IpAddr, owner: Owner) {
         let one = *self.held.entry((network, address)).or_insert(owner);
-        if !is_same_holder(self.tables, one, owner) {
+        if !is_same_assignee(self.tables, one, owner) {
             self.findings.push(Finding::AddressTwice { network, address, one, other: owner });
         }
         if let Some(known) = self.networks.0.get(&network)
             && !known.subnets.iter().any(|net| net.contains(&address))
         {
-            self.findings.push(Finding::AddressOutside { network, address, holder: owner });
+            self.findings.push(Finding::AddressOutside { network, address, assignee: owner });
         }
     }
 
@@ -217,7 +217,7 @@ impl<'a> Holders<'a> {
 }
 
 /// Whether two owners are the same, or are tasks that may share a fixed address.
-pub(super) fn is_same_holder(tables: &Tables, one: Owner, other: Owner) -> bool {
+pub(super) fn is_same_assignee(tables: &Tables, one: Owner, other: Owner) -> bool {
     let Owner::Task(id) = one else { return one == other };
     let task = tables.get::<Task>(&id).filter(|task| !has_ended(task));
     one == other || task.is_some_and(|task| crate::fixed::may_share(tables, task, other))

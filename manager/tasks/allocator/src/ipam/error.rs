@@ -55,7 +55,7 @@ pub enum IpamError {
     },
     /// The subnet is not the network's alone.
     #[error(
-        "network {network}: subnet {subnet} overlaps {other} of network {holder}; choose another subnet"
+        "network {network}: subnet {subnet} overlaps {other} of network {assignee}; choose another subnet"
     )]
     Overlap {
         /// The network that asked.
@@ -65,17 +65,17 @@ pub enum IpamError {
         /// The subnet that is there already.
         other: IpNet,
         /// The network that has it; may be the same one.
-        holder: NetworkId,
+        assignee: NetworkId,
     },
     /// The address is held.
-    #[error("network {network}: address {address} is in use by {holder}; choose another")]
+    #[error("network {network}: address {address} is in use by {assignee}; choose another")]
     AddressInUse {
         /// The network.
         network: NetworkId,
         /// The address.
         address: IpAddr,
         /// The owner that already holds the address.
-        holder: Owner,
+        assignee: Owner,
     },
     /// The address is in none of the network's subnets.
     #[error(

@@ -326,11 +326,11 @@ impl Ipam {
         // Named subnets come first, so that blocks of the pools avoid them.
         for subnet in requests.iter().filter_map(|request| request.subnet) {
             let subnet = subnet.trunc();
-            self.space.insert(subnet, network).map_err(|(other, holder)| IpamError::Overlap {
+            self.space.insert(subnet, network).map_err(|(other, assignee)| IpamError::Overlap {
                 network,
                 subnet,
                 other,
-                holder,
+                assignee,
             })?;
             inserted.push(subnet);
         }

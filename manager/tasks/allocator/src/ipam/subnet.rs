@@ -100,9 +100,9 @@ impl Addresses {
             return Err(IpamError::NotForHosts { network, address, subnet: self.subnet.net });
         }
         match self.held.get(&number) {
-            Some(holder) if *holder == owner => {}
-            Some(holder) => {
-                return Err(IpamError::AddressInUse { network, address, holder: *holder });
+            Some(assignee) if *assignee == owner => {}
+            Some(assignee) => {
+                return Err(IpamError::AddressInUse { network, address, assignee: *assignee });
             }
             None => {
                 match owner {

@@ -506,10 +506,10 @@ fn compare(shape: usize, steps: Vec<Step>) -> Result<(), TestCaseError> {
                         let refused = matches!(result, Err(IpamError::NotForHosts { .. }));
                         prop_assert!(refused);
                     }
-                    Some(holder) if holder != owner(number) => {
+                    Some(assignee) if assignee != owner(number) => {
                         prop_assert_eq!(
                             result,
-                            Err(IpamError::AddressInUse { network: n, address, holder })
+                            Err(IpamError::AddressInUse { network: n, address, assignee })
                         );
                     }
                     held => {

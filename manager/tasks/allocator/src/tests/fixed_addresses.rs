@@ -36,10 +36,10 @@ impl Running {
         self.eventually(format!("n-lan {address}/29"), |view| addresses(view, &id)).await;
     }
 
-    async fn waits(&self, task: Task, holder: &str) {
+    async fn waits(&self, task: Task, assignee: &str) {
         let id = task.id.clone();
         self.put(task).await;
-        let why = format!("address 172.20.0.2 is in use by {holder}; choose another");
+        let why = format!("address 172.20.0.2 is in use by {assignee}; choose another");
         self.until(&id, &format!("NEW network lan: {why}")).await;
     }
 }

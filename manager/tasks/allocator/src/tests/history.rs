@@ -444,7 +444,7 @@ impl History {
         // The network may go while tasks are on it.
         let allowed = |finding: &Finding| {
             finding.may_pass()
-                || matches!(finding, Finding::NetworkGone { holder: Owner::Task(_), .. })
+                || matches!(finding, Finding::NetworkGone { assignee: Owner::Task(_), .. })
         };
         let findings: Vec<_> = audit(&view).into_iter().filter(|f| !allowed(f)).collect();
         assert!(findings.is_empty(), "{findings:#?}");

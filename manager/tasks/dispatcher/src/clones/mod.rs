@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::rules::{Decision, Facts, Holder, Home};
+use self::rules::{Decision, Facts, Home, Incumbent};
 use super::{
     engine_probe::{Answer, probe_port},
     leadership::Leadership,
@@ -50,7 +50,7 @@ pub(super) struct Claim<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     /// The machine with the identity may still be there. The caller should try again.
-    InUse { holder: Machine },
+    InUse { incumbent: Machine },
     /// The caller is a clone of this machine.
     Clone { original: Machine },
 }
@@ -116,19 +116,19 @@ pub(super) async fn admit(
         let session = leadership.sessions.of(&claim.node);
         // The registration refuses a node that does not exist.
         let Some(facts) = facts(leadership, claim, session.as_deref()) else { return Ok(guard) };
-        let holder = facts.stored.clone();
+        let incumbent = facts.stored.clone();
 
         match (rules::decide(&facts), session) {
             (Decision::Admit, _) | (Decision::AwaitHeartbeat, None) => return Ok(guard),
             (Decision::Probe(ip), _) if silent_ip == Some(ip) => return Ok(guard),
             (Decision::Refuse, _) => {
                 listing::note_claim(leadership, claim);
-                return Err(Refusal::Clone { original: holder });
+                return Err(Refusal::Clone { original: incumbent });
             }
             (Decision::Probe(ip), _) => {
                 drop(guard);
                 if has_engine_of(leadership, &claim.node, ip).await {
-                    return Err(Refusal::InUse { holder });
+                    return Err(Refusal::InUse { incumbent });
                 }
                 silent_ip = Some(ip);
             }
@@ -136,10 +136,10 @@ pub(super) async fn admit(
                 drop(guard);
                 if session.rivals.lock().observe(&claim.machine, session.heartbeat_count()) {
                     listing::add(leadership, claim).await;
-                    return Err(Refusal::Clone { original: holder });
+                    return Err(Refusal::Clone { original: incumbent });
                 }
                 if Instant::now() >= deadline {
-                    return Err(Refusal::InUse { holder });
+                    return Err(Refusal::InUse { incumbent });
                 }
                 sleep(RECHECK_INTERVAL).await;
             }
@@ -152,7 +152,7 @@ fn facts(leadership: &Leadership, claim: &Claim<'_>, session: Option<&Session>) 
     let view = leadership.store.view();
     let node = view.get::<Node>(&claim.node)?;
     let now = leadership.listened();
-    let holder = session.map(|session| Holder {
+    let incumbent = session.map(|session| Incumbent {
         is_named: session.id.as_str() == claim.session_id,
         is_answering: session.is_answering(now),
         is_heartbeat_due: session.is_heartbeat_due(now),
@@ -165,7 +165,7 @@ fn facts(leadership: &Leadership, claim: &Claim<'_>, session: Option<&Session>) 
         stored: Machine::of(node),
         is_down: skep_objects::node::is_down(node),
         home: home(leadership, &view, node),
-        holder,
+        incumbent,
     })
 }
 

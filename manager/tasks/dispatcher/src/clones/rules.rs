@@ -17,7 +17,7 @@ pub struct Facts {
     pub is_down: bool,
     pub home: Option<Home>,
     /// The node's session at this leader.
-    pub holder: Option<Holder>,
+    pub incumbent: Option<Incumbent>,
 }
 
 /// The IP address at which another part of the node's machine is. A daemon and its engine have
@@ -30,7 +30,7 @@ pub enum Home {
 }
 
 /// The session that has the identity.
-pub struct Holder {
+pub struct Incumbent {
     /// Whether the claimant names this session as its last one.
     pub is_named: bool,
     /// Whether its stream is open, and no heartbeat is missing.
@@ -72,16 +72,16 @@ pub fn decide(facts: &Facts) -> Decision {
         return Decision::Refuse;
     }
 
-    if let Some(holder) = facts.holder.as_ref().filter(|holder| holder.is_answering) {
+    if let Some(incumbent) = facts.incumbent.as_ref().filter(|incumbent| incumbent.is_answering) {
         // The leader may not notice that a connection through NAT has broken. The node does when
         // it sends a heartbeat. A clone of its memory names the session too, but at any time.
-        let is_reconnect = holder.is_named && (has_same_ip || holder.is_heartbeat_due);
+        let is_reconnect = incumbent.is_named && (has_same_ip || incumbent.is_heartbeat_due);
         return if is_reconnect { Decision::Admit } else { Decision::AwaitHeartbeat };
     }
 
     // A machine with several addresses reaches each manager from another one.
-    let is_same_process = match &facts.holder {
-        Some(holder) => holder.is_named,
+    let is_same_process = match &facts.incumbent {
+        Some(incumbent) => incumbent.is_named,
         None => facts.has_had_session && claimant.has_hostname_of(stored),
     };
     // The seat of an engine's manager has moved only if its old machine is silent, or by force.
@@ -90,7 +90,7 @@ pub fn decide(facts: &Facts) -> Decision {
     }
 
     // The old machine has no session, but it may only be looking for another manager.
-    let can_probe = facts.holder.as_ref().is_none_or(|holder| holder.may_have_gossip_port);
+    let can_probe = facts.incumbent.as_ref().is_none_or(|incumbent| incumbent.may_have_gossip_port);
     match stored.ip.parse::<IpAddr>() {
         Ok(ip) if can_probe && !ip.is_loopback() => Decision::Probe(ip),
         _ => Decision::Admit,
@@ -113,7 +113,7 @@ mod tests {
         } else {
             has("engine-home").then(|| Home::OfEngine(ip.into()))
         };
-        let holder = Holder {
+        let incumbent = Incumbent {
             is_named: has("named"),
             is_answering: has("answering"),
             is_heartbeat_due: has("due"),
@@ -126,7 +126,7 @@ mod tests {
             stored: Machine::new(OLD_IP, "web"),
             is_down: has("down"),
             home,
-            holder: (has("answering") || has("silent")).then_some(holder),
+            incumbent: (has("answering") || has("silent")).then_some(incumbent),
         })
     }
 
@@ -144,7 +144,7 @@ mod tests {
             ("silent named", Admit, "the node reconnects from a new address"),
             ("", probe, "a clone starts during an election"),
             ("named", Admit, "the node reaches the new leader from its other address"),
-            ("named renamed", probe, "a former holder returns during an election"),
+            ("named renamed", probe, "a former incumbent returns during an election"),
             ("same-ip renamed", Admit, "the node restarts with another name"),
             ("down", Admit, "the machine has a new address"),
             ("down listed", Refuse, "the original of a known clone reboots"),

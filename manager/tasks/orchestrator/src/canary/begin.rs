@@ -93,7 +93,7 @@ pub fn begin(
 
 /// Keeps the way back of an update that has not succeeded: one with canaries, one that has failed
 /// or is stuck, and one that `new` only continues. A rollback would otherwise lead to the bad
-/// release.
+/// revision.
 fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service, now: Timestamp) {
     let (Some(stable), Some(old_spec), Some(spec)) = (&old.previous_spec, &old.spec, &new.spec)
     else {

@@ -11,8 +11,8 @@ use skep_store::Tables;
 
 use crate::{
     dirty::{differs_from, has_other_socket, is_dirty},
-    holders::{holders, retried_task},
     nodes::is_unavailable,
+    occupants::{occupants, retried_task},
     restart::node_of,
     task::Slot,
     update::UpdatePlan,
@@ -24,9 +24,9 @@ pub(crate) const UNTIL_CANARY_LABEL: &str = "skep.until-canary";
 
 /// Whether the newest task that holds the slot, or is tried again, has the service's new spec.
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    let holders = holders(service, tasks);
+    let occupants = occupants(service, tasks);
     // A task that is unchanged since before the update is older, also if a clock was set back.
-    let record = (holders.len() > 1)
+    let record = (occupants.len() > 1)
         .then(|| skep_records::canary::get(tables, service).unreadable_as_absent());
     let began = record.flatten().map_or(0, |record| record.since_version);
     let age = |task: &&Arc<Task>| {
@@ -35,7 +35,7 @@ pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]
         let spec_version = task.spec_version.map(|version| version.index);
         (!is_temporary, written > began, created_at(task), spec_version)
     };
-    let newest = holders.into_iter().max_by_key(age).or_else(|| retried_task(service, tasks));
+    let newest = occupants.into_iter().max_by_key(age).or_else(|| retried_task(service, tasks));
     newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))
 }
 
@@ -107,10 +107,10 @@ pub(crate) fn plan(
                 && has_other_socket(stable, task)
         };
         // A task that has used up its restarts still holds the slot.
-        let holders = holders(service, tasks);
+        let occupants = occupants(service, tasks);
         let is_off_stable =
-            is_canary || holders.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
-        if is_canary || updatable.binary_search(slot).is_ok() && !holders.is_empty() {
+            is_canary || occupants.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
+        if is_canary || updatable.binary_search(slot).is_ok() && !occupants.is_empty() {
             let is_down = !runs(tasks);
             let content = if is_canary {
                 Content::Canary

@@ -1,4 +1,4 @@
-//! Bad releases that are left alone, and reboots during good ones.
+//! Bad revisions that are left alone, and reboots during good ones.
 
 use skep_objects::{
     labels,
@@ -47,7 +47,7 @@ async fn lose_all_nodes_for_a_while(world: &mut World) {
 }
 
 #[tokio::test]
-async fn after_bad_releases_and_outages_each_slot_runs_the_last_good_one() {
+async fn after_bad_revisions_and_outages_each_slot_runs_the_last_good_one() {
     use {FailureAction::*, Image::*, UpdateOrder::*};
     let crashes = Ends(seconds(1), TaskState::Failed);
     let cases = [
@@ -151,7 +151,7 @@ async fn failures_are_counted_without_a_history() {
 }
 
 #[tokio::test]
-async fn no_release_returns_from_before_the_last_good_one() {
+async fn no_revision_returns_from_before_the_last_good_one() {
     let (mut world, id) = serving(global(), Image::Unhealthy).await;
     world.pass(seconds(10_000)).await;
     world.set_state("n2", State::Down).await;
@@ -172,7 +172,7 @@ async fn no_release_returns_from_before_the_last_good_one() {
 
 const CRASHES: Image = Image::Ends(std::time::Duration::from_secs(1), TaskState::Failed);
 
-async fn release(world: &mut World, id: ServiceId, image: &str) {
+async fn revision(world: &mut World, id: ServiceId, image: &str) {
     world.update_with_canary(id, |spec| set_image(spec, image)).await;
     world.pass(seconds(60)).await;
 }
@@ -198,28 +198,28 @@ async fn date_again(world: &World, id: ServiceId, of_image: &str) {
 }
 
 #[tokio::test]
-async fn the_time_of_a_status_does_not_bring_back_an_older_release() {
+async fn the_time_of_a_status_does_not_bring_back_an_older_revision() {
     let (mut world, id) = serving(replicated(1), CRASHES).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     date_again(&world, id, "v1").await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     assert_eq!(world.running_images(id), "v2");
 }
 
 #[tokio::test]
-async fn a_release_that_was_rolled_back_does_not_return() {
+async fn a_revision_that_was_rolled_back_does_not_return() {
     let (mut world, id) = serving(replicated(1), CRASHES).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     world.roll_back(id).await;
     world.pass(seconds(60)).await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     assert_eq!(world.running_images(id), "v1");
 }
 
 #[tokio::test]
-async fn a_failed_rollback_returns_to_the_release_that_it_has_replaced() {
+async fn a_failed_rollback_returns_to_the_revision_that_it_has_replaced() {
     let (mut world, id) = serving(replicated(1), CRASHES).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     world.images.insert("v1".into(), CRASHES);
     world.roll_back(id).await;
     world.pass(seconds(60)).await;
@@ -228,11 +228,11 @@ async fn a_failed_rollback_returns_to_the_release_that_it_has_replaced() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_missed_an_update_gets_it_after_two_bad_releases() {
+async fn a_node_that_has_missed_an_update_gets_it_after_two_bad_revisions() {
     let (mut world, id) = serving(global(), Image::Unhealthy).await;
     world.set_state("n2", State::Down).await;
     for image in ["v2", "bad", "worse"] {
-        release(&mut world, id, image).await;
+        revision(&mut world, id, image).await;
     }
     world.set_state("n2", State::Ready).await;
     world.pass(seconds(60)).await;
@@ -245,7 +245,7 @@ async fn a_completed_update_is_not_rolled_back_when_it_fails_on_a_node_that_has_
     spec.update.get_or_insert_default().set_failure_action(FailureAction::Rollback);
     let (mut world, id) = serving(spec, CRASHES).await;
     world.set_availability("n2", Availability::Pause).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     world.images.insert("v2".into(), Image::Unhealthy);
     world.set_availability("n2", Availability::Active).await;
     world.pass(seconds(60)).await;
@@ -256,14 +256,14 @@ async fn a_completed_update_is_not_rolled_back_when_it_fails_on_a_node_that_has_
 }
 
 #[tokio::test]
-async fn a_reboot_does_not_start_a_release_that_was_superseded_and_has_stopped_slowly() {
+async fn a_reboot_does_not_start_a_revision_that_was_superseded_and_has_stopped_slowly() {
     let mut spec = replicated(1);
     spec.update.get_or_insert_default().set_order(UpdateOrder::StartFirst);
     let (mut world, id) = serving(spec, CRASHES).await;
     world.hung.extend(NODES.map(|node| node.parse::<skep_proto::ids::NodeId>().unwrap()));
     world.update_with_canary(id, |spec| set_image(spec, "v2")).await;
     world.pass(seconds(1)).await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     world.hung.clear();
     world.pass(seconds(60)).await;
     assert_eq!(world.running_images(id), "v1");
@@ -279,7 +279,7 @@ async fn a_canary_during_a_start_first_rollback_stops_no_task_before_its_success
     (config.order, config.parallelism) = (UpdateOrder::StartFirst.into(), 0);
     spec.rollback = spec.update;
     let (mut world, id) = serving(spec, Image::NeverStarts).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     world.images.insert("v1".into(), Image::NeverStarts);
     world.roll_back(id).await;
     world.settle().await;
@@ -293,10 +293,10 @@ async fn a_canary_during_a_start_first_rollback_stops_no_task_before_its_success
 }
 
 #[tokio::test]
-async fn scaling_a_paused_update_stops_no_task_and_gives_the_new_slots_the_good_release() {
+async fn scaling_a_paused_update_stops_no_task_and_gives_the_new_slots_the_good_revision() {
     for changes_leader in [false, true] {
         let (mut world, id) = serving(replicated(1), CRASHES).await;
-        release(&mut world, id, "bad").await;
+        revision(&mut world, id, "bad").await;
         let serving = world.running(id);
         world.update_with_canary(id, |spec| spec.mode = replicated(3).mode).await;
         world.settle().await;
@@ -312,9 +312,9 @@ async fn scaling_a_paused_update_stops_no_task_and_gives_the_new_slots_the_good_
 }
 
 #[tokio::test]
-async fn scaling_completes_a_paused_update_whose_release_works_by_now() {
+async fn scaling_completes_a_paused_update_whose_revision_works_by_now() {
     let (mut world, id) = serving(replicated(1), CRASHES).await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     world.images.remove("bad");
     world.update_with_canary(id, |spec| spec.mode = replicated(2).mode).await;
     world.pass(seconds(60)).await;
@@ -323,9 +323,9 @@ async fn scaling_completes_a_paused_update_whose_release_works_by_now() {
 }
 
 #[tokio::test]
-async fn a_node_that_joins_during_a_paused_update_gets_the_good_release() {
+async fn a_node_that_joins_during_a_paused_update_gets_the_good_revision() {
     let (mut world, id) = serving(global(), CRASHES).await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     world.add_node("n3").await;
     world.pass(seconds(60)).await;
     let images = Vec::from_iter(world.wanted(id).iter().map(|task| image(task).to_owned()));
@@ -333,14 +333,14 @@ async fn a_node_that_joins_during_a_paused_update_gets_the_good_release() {
 }
 
 #[tokio::test]
-async fn new_attempts_after_a_change_of_a_label_do_not_start_the_old_release() {
+async fn new_attempts_after_a_change_of_a_label_do_not_start_the_old_revision() {
     let mut spec = global();
     spec.update.get_or_insert_default().set_failure_action(FailureAction::Continue);
     let restart = spec.task.get_or_insert_default().restart.get_or_insert_default();
     (restart.max_attempts, restart.delay) = (1, wire_seconds(1));
     restart.set_condition(RestartCondition::Any);
     let (mut world, id) = serving(spec, Image::Unhealthy).await;
-    release(&mut world, id, "bad").await;
+    revision(&mut world, id, "bad").await;
     assert_eq!((world.update_state(id), world.running(id).len()), (UpdateState::Completed, 0));
     world.update_with_canary(id, |spec| set_label(spec, "team", "shop")).await;
     while world.turn().await {
@@ -356,7 +356,7 @@ async fn an_update_that_found_all_nodes_down_is_made_when_they_are_back() {
         world.set_state(node, State::Down).await;
     }
     world.pass(seconds(30)).await;
-    release(&mut world, id, "v2").await;
+    revision(&mut world, id, "v2").await;
     for node in NODES {
         world.set_state(node, State::Ready).await;
     }
@@ -365,7 +365,7 @@ async fn an_update_that_found_all_nodes_down_is_made_when_they_are_back() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_missed_two_releases_does_not_start_its_old_one_again() {
+async fn a_node_that_has_missed_two_revisions_does_not_start_its_old_one_again() {
     let (mut world, id) = serving(global(), CRASHES).await;
     for node in NODES {
         world.set_state(node, State::Down).await;
@@ -385,7 +385,7 @@ async fn a_node_that_has_missed_two_releases_does_not_start_its_old_one_again() 
 }
 
 #[tokio::test]
-async fn a_node_that_joins_during_a_healthy_update_never_starts_the_old_release() {
+async fn a_node_that_joins_during_a_healthy_update_never_starts_the_old_revision() {
     let mut spec = global();
     spec.update.get_or_insert_default().monitor = wire_seconds(50);
     let (mut world, id) = serving(spec, CRASHES).await;

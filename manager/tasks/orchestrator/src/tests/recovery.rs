@@ -1,4 +1,4 @@
-//! A service recovers after a bad release has used up its restart attempts.
+//! A service recovers after a bad revision has used up its restart attempts.
 
 use skep_objects::labels::{CANARY, RESTORE_LAST_GOOD};
 use skep_proto::{
@@ -40,7 +40,7 @@ async fn running(spec: ServiceSpec) -> (World, ServiceId) {
     (world, web)
 }
 
-async fn release(world: &mut World, web: ServiceId, image: &str) {
+async fn revision(world: &mut World, web: ServiceId, image: &str) {
     world.update_with_canary(web, |spec| set_image(spec, image)).await;
     world.pass(seconds(60)).await;
 }
@@ -76,7 +76,7 @@ fn assert_recovered(world: &World, web: ServiceId, images: &str, state: UpdateSt
 async fn a_rollback_starts_the_previous_spec() {
     for spec in specs() {
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
+        revision(&mut world, web, "bad").await;
         assert_eq!(world.wanted(web), []);
         roll_back(&world, web).await;
         world.settle().await;
@@ -90,7 +90,7 @@ async fn a_rollback_starts_the_previous_spec() {
 async fn a_rollback_to_a_spec_that_fails_too_is_paused() {
     for spec in specs() {
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
+        revision(&mut world, web, "bad").await;
         world.images.insert("v1".into(), Image::Ends(seconds(1), TaskState::Failed));
         roll_back(&world, web).await;
         world.pass(seconds(60)).await;
@@ -120,8 +120,8 @@ async fn a_rollback_of_a_label_does_not_run_an_ended_task_again() {
 async fn a_new_spec_starts() {
     for spec in specs() {
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
-        release(&mut world, web, "v2").await;
+        revision(&mut world, web, "bad").await;
+        revision(&mut world, web, "v2").await;
         assert_recovered(&world, web, "v2", UpdateState::Completed);
     }
 }
@@ -133,7 +133,7 @@ async fn an_automatic_rollback_starts_the_previous_spec() {
         restart.set_condition(RestartCondition::None);
         spec.update.as_mut().unwrap().set_failure_action(FailureAction::Rollback);
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
+        revision(&mut world, web, "bad").await;
         assert_recovered(&world, web, "v1", UpdateState::RollbackCompleted);
     }
 }
@@ -143,7 +143,7 @@ async fn an_abort_starts_the_stable_spec() {
     for mut spec in specs() {
         set_label(&mut spec, CANARY, "1");
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
+        revision(&mut world, web, "bad").await;
         assert_eq!(world.wanted(web).len(), 2);
         world.abort(web).await;
         world.pass(seconds(60)).await;
@@ -156,8 +156,8 @@ async fn the_next_canary_takes_the_slot_of_the_failed_one() {
     for mut spec in specs() {
         set_label(&mut spec, CANARY, "1");
         let (mut world, web) = running(spec).await;
-        release(&mut world, web, "bad").await;
-        release(&mut world, web, "v2").await;
+        revision(&mut world, web, "bad").await;
+        revision(&mut world, web, "v2").await;
         assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
     }
 }
@@ -207,7 +207,7 @@ async fn a_slot_that_keeps_failing_gets_the_canary() {
         world.end(&last.id, TaskState::Failed).await;
         world.pass(seconds(60)).await;
         assert_eq!(world.running(web).len(), 2);
-        release(&mut world, web, "v2").await;
+        revision(&mut world, web, "v2").await;
         assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
     }
 }
@@ -220,7 +220,7 @@ async fn changes_of_a_failed_update_stop_no_other_task_and_keep_the_way_back() {
         world.images.insert("v2".into(), Image::Unhealthy);
         world.images.insert("v3".into(), Image::Unhealthy);
         for image in ["v2", "v2", "v3", "v3"] {
-            release(&mut world, web, image).await;
+            revision(&mut world, web, image).await;
             assert_eq!(
                 (world.running(web).len(), world.update_state(web)),
                 (2, UpdateState::Paused)

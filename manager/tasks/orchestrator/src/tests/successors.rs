@@ -61,7 +61,7 @@ impl Scene {
         Scene { old: world.running(web), world, web }
     }
 
-    async fn release(&mut self, image: &str) {
+    async fn revision(&mut self, image: &str) {
         self.world.update(self.web, |spec| set_image(spec, image)).await;
         self.world.pass(seconds(60)).await;
     }
@@ -77,7 +77,7 @@ impl Scene {
 async fn the_old_task_runs_during_the_pull_and_under_a_new_leader() {
     for spec in specs() {
         let mut scene = Scene::new(spec).await;
-        scene.release("slow").await;
+        scene.revision("slow").await;
         scene.world.change_leader();
         scene.world.pass(seconds(600)).await;
         scene.assert_untouched(UpdateState::Updating);
@@ -100,9 +100,9 @@ async fn a_missing_image_fails_the_update_by_its_action_and_stops_nothing() {
         for mut spec in specs() {
             spec.update.as_mut().unwrap().set_failure_action(action);
             let mut scene = Scene::new(spec).await;
-            scene.release("missing").await;
+            scene.revision("missing").await;
             scene.assert_untouched(state);
-            scene.release("v2").await;
+            scene.revision("v2").await;
             assert_eq!(scene.world.running_images(scene.web), "v2");
         }
     }
@@ -115,7 +115,7 @@ async fn attempts_follow_the_restart_policy() {
         spec.update.as_mut().unwrap().set_failure_action(FailureAction::Continue);
         let mut scene = Scene::new(spec).await;
         scene.world.history_limit(100).await;
-        scene.release("missing").await;
+        scene.revision("missing").await;
         scene.world.change_leader();
         scene.world.settle().await;
         // Limited attempts also limit the history, so their count comes from the last task.
@@ -132,13 +132,13 @@ async fn a_rollback_or_another_update_drops_only_the_successor() {
     for image in ["slow", "missing"] {
         for spec in specs() {
             let mut scene = Scene::new(spec).await;
-            scene.release(image).await;
+            scene.revision(image).await;
             roll_back(&scene.world, scene.web).await;
             scene.world.pass(seconds(60)).await;
             scene.assert_untouched(UpdateState::RollbackCompleted);
             assert_eq!(scene.world.wanted(scene.web), scene.old);
-            scene.release("slow").await;
-            scene.release("missing").await;
+            scene.revision("slow").await;
+            scene.revision("missing").await;
             scene.assert_untouched(UpdateState::Paused);
         }
     }
@@ -151,7 +151,7 @@ async fn the_old_task_runs_through_the_restart_delay_of_its_successor() {
     spec.task.as_mut().unwrap().restart =
         Some(RestartPolicy { condition: RestartCondition::Any.into(), ..policy });
     let mut scene = Scene::new(spec).await;
-    scene.release("missing").await;
+    scene.revision("missing").await;
     scene.world.images.remove("missing");
     for _ in 0..20 {
         scene.world.pass(seconds(10)).await;
@@ -164,7 +164,7 @@ async fn the_old_task_runs_through_the_restart_delay_of_its_successor() {
 async fn a_failed_successor_does_not_make_a_finished_task_run_again() {
     let spec = specs().nth(2).unwrap();
     let mut scene = Scene::new(spec).await;
-    scene.release("missing").await;
+    scene.revision("missing").await;
     let Scene { mut world, web, old } = scene;
     roll_back(&world, web).await;
     world.pass(seconds(60)).await;
@@ -180,7 +180,7 @@ async fn a_failed_successor_does_not_make_a_finished_task_run_again() {
 #[tokio::test]
 async fn a_label_stops_the_old_task_at_once() {
     let mut scene = Scene::new(replicated(1)).await;
-    scene.release("slow").await;
+    scene.revision("slow").await;
     scene.world.update(scene.web, |spec| set_label(spec, PREPARE_FIRST, "false")).await;
     scene.world.settle().await;
     assert_eq!(scene.world.running(scene.web), []);
@@ -189,8 +189,8 @@ async fn a_label_stops_the_old_task_at_once() {
 #[tokio::test]
 async fn the_history_keeps_a_task_that_has_outlived_many_successors() {
     let mut scene = Scene::new(continuing()).await;
-    scene.release("missing").await;
-    scene.release("v2").await;
+    scene.revision("missing").await;
+    scene.revision("v2").await;
     let tables = scene.world.store.view();
     assert!(tables.get_text::<Task>(&scene.old[0].id).is_some());
 }
@@ -199,7 +199,7 @@ async fn the_history_keeps_a_task_that_has_outlived_many_successors() {
 async fn a_paused_update_waits_for_the_operator_and_restarts_the_old_spec() {
     for spec in specs().take(2) {
         let mut scene = Scene::new(spec).await;
-        scene.release("missing").await;
+        scene.revision("missing").await;
         scene.world.images.remove("missing");
         scene.world.pass(seconds(60)).await;
         // An older leader would start a waiting task beside the old one.
@@ -209,13 +209,13 @@ async fn a_paused_update_waits_for_the_operator_and_restarts_the_old_spec() {
         }
         scene.world.pass(seconds(60)).await;
         assert_eq!(scene.world.running_images(scene.web), "v1");
-        scene.release("missing").await;
+        scene.revision("missing").await;
         assert_eq!(scene.world.running_images(scene.web), "missing");
     }
 }
 
 #[tokio::test]
-async fn repeating_a_release_that_crashes_stops_no_other_task() {
+async fn repeating_a_revision_that_crashes_stops_no_other_task() {
     let mut spec = replicated(4);
     let update = spec.update.as_mut().unwrap();
     (update.parallelism, update.delay, update.monitor) = (1, wire_seconds(3), wire_seconds(5));
@@ -232,9 +232,9 @@ async fn repeating_a_release_that_crashes_stops_no_other_task() {
 }
 
 #[tokio::test]
-async fn a_release_that_has_never_run_is_no_target_of_a_rollback() {
+async fn a_revision_that_has_never_run_is_no_target_of_a_rollback() {
     let mut scene = Scene::new(replicated(1)).await;
-    scene.release("slow").await;
+    scene.revision("slow").await;
     scene.world.update_with_canary(scene.web, |spec| set_image(spec, "missing")).await;
     scene.world.pass(seconds(60)).await;
     roll_back(&scene.world, scene.web).await;

@@ -44,7 +44,7 @@ async fn a_canary_is_not_promoted_and_can_be_aborted() {
 }
 
 #[tokio::test]
-async fn a_sticky_slot_keeps_its_record_until_a_damaged_one_is_released() {
+async fn a_sticky_slot_keeps_its_record_until_a_damaged_one_is_freed() {
     for flaw in Flaw::ALL {
         let mut world = World::of(2).await;
         let record = StickySlot { service_name: "db".into(), slot: 4, ..Default::default() };
@@ -57,10 +57,10 @@ async fn a_sticky_slot_keeps_its_record_until_a_damaged_one_is_released() {
         assert!(sticky_slots::get(&world.store.view(), "db", 4).is_err());
 
         let node = "n2".parse().ok();
-        let released =
-            world.store.update(|tx| skep_placement::release(tx, "db", Some(4), node)).await;
-        assert_eq!(released.is_ok(), flaw == Flaw::Damaged);
-        assert_eq!(pinned_node(&world.wanted(db)[0]), node.filter(|_| released.is_ok()));
+        let freed =
+            world.store.update(|tx| skep_placement::free_slots(tx, "db", Some(4), node)).await;
+        assert_eq!(freed.is_ok(), flaw == Flaw::Damaged);
+        assert_eq!(pinned_node(&world.wanted(db)[0]), node.filter(|_| freed.is_ok()));
     }
 }
 
@@ -85,7 +85,7 @@ async fn a_revision_keeps_its_number_and_a_newer_one_is_never_pruned() {
 }
 
 #[tokio::test]
-async fn no_old_release_returns_without_a_readable_proof_and_an_update_repairs_a_damaged_one() {
+async fn no_old_revision_returns_without_a_readable_proof_and_an_update_repairs_a_damaged_one() {
     for flaw in Flaw::ALL {
         let mut world = World::of(1).await;
         world.images.insert("bad".into(), Image::Unhealthy);

@@ -24,8 +24,8 @@ use super::{
 };
 use crate::{
     dirty::is_dirty,
-    holders::{
-        awaits_rollback, has_containers_of, has_no_attempt_left, holders, is_failing, is_starting,
+    occupants::{
+        awaits_rollback, has_containers_of, has_no_attempt_left, is_failing, is_starting, occupants,
     },
     restart::node_of,
     task::Slot,
@@ -46,7 +46,7 @@ pub(in super::super) struct UpdateSetup<'a> {
     unfinished: Vec<Slot>,
     /// Slots that have returned to their last good spec, because these containers failed there.
     returned: Vec<Slot>,
-    /// A slot that scaling has added. A failed release is tried there first, and stops nothing.
+    /// A slot that scaling has added. A failed revision is tried there first, and stops nothing.
     added: Option<Slot>,
     /// When the update originally began, if it is being resumed.
     resumed_from: Option<UnixMicros>,
@@ -96,13 +96,13 @@ impl<'a> UpdateSetup<'a> {
 
     /// Adds a slot with all its tasks, oldest first.
     pub(in super::super) fn add_slot(&mut self, slot: Slot, tasks: &[&Arc<Task>]) {
-        let mut holders = holders(self.service, tasks);
+        let mut occupants = occupants(self.service, tasks);
         // A task that moves is replaced by one of the same spec, which is no matter of the update.
-        if holders.len() > 1 && holders.iter().all(|task| !self.is_dirty(task)) {
-            holders.retain(|task| TaskMove::planned(task).is_none());
+        if occupants.len() > 1 && occupants.iter().all(|task| !self.is_dirty(task)) {
+            occupants.retain(|task| TaskMove::planned(task).is_none());
         }
-        let clean = holders.iter().rev().find(|t| !self.is_dirty(t));
-        match (&holders[..], clean) {
+        let clean = occupants.iter().rev().find(|t| !self.is_dirty(t));
+        match (&occupants[..], clean) {
             ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
             ([], _) | ([_], Some(_)) if self.is_unfinished(tasks) => {
                 if is_failing(self.service, self.without_unproven(tasks)) {
@@ -122,7 +122,7 @@ impl<'a> UpdateSetup<'a> {
                 let runs = |t: &&&Arc<Task>| {
                     is_wanted(t) && skep_objects::task::state(t) == TaskState::Running as i32
                 };
-                let cost = match (clean, holders.iter().any(|t| runs(&t))) {
+                let cost = match (clean, occupants.iter().any(|t| runs(&t))) {
                     (Some(_), _) => Cost::InProgress,
                     (None, false) => Cost::Idle,
                     (None, true) => Cost::Running,

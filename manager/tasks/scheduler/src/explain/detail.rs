@@ -172,7 +172,7 @@ fn ports(state: &SchedulerState, requirements: &Requirements, node: &NodeInfo) -
         .taken_ports(requirements)
         .map(|port| {
             let text = port_text(port.0, port.1);
-            match state.holder_of_port(node, port) {
+            match state.publisher_of_port(node, port) {
                 Some(task) => format!("port {text} is in use by task {task}"),
                 None => format!("port {text} is in use"),
             }

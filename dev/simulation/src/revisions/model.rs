@@ -15,7 +15,7 @@ pub struct Model {
     /// For each service, the versions that it may run. A failure leaves open which of two it has.
     pub allowed: BTreeMap<&'static str, BTreeSet<Version>>,
     pub stopped: BTreeSet<&'static str>,
-    /// The services that had no task to return to when their release failed.
+    /// The services that had no task to return to when their revision failed.
     pub down: BTreeSet<&'static str>,
     /// Whether `./app` has the code of a backup, until a deployment gives it its own again.
     pub is_restored: bool,
@@ -24,10 +24,10 @@ pub struct Model {
     pub has_last_failed: bool,
     /// Whether an undo has led to the last of those states. The next one goes further back.
     pub has_undone: bool,
-    /// The services whose failed or aborted release no deployment has replaced yet.
+    /// The services whose failed or aborted revision no deployment has replaced yet.
     pub unrepaired: BTreeSet<&'static str>,
-    /// A service, a release that a failed deployment has brought, and the release before it. The
-    /// service was stopped during the next deployment, which so could not confirm the release.
+    /// A service, a revision that a failed deployment has brought, and the revision before it. The
+    /// service was stopped during the next deployment, which so could not confirm the revision.
     pub unconfirmed: BTreeSet<(&'static str, Version, Version)>,
     /// The files that a checkout without Git has brought while another command ran. That command
     /// has not seen them, and nothing shows their deletion, so they may stay.
@@ -39,7 +39,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Whether each service runs the release that its last deployment has asked for.
+    /// Whether each service runs the revision that its last deployment has asked for.
     pub fn is_in_order(&self) -> bool {
         let concerned = [&self.stopped, &self.down, &self.unrepaired];
         concerned.iter().all(|keys| keys.is_empty()) && !self.has_last_failed && !self.is_restored
@@ -55,7 +55,7 @@ impl Model {
             return self.worked.clone();
         }
         let before = self.worked.iter().rfind(|other| *other != last);
-        // The last deployment may have differed only by a release that does not run.
+        // The last deployment may have differed only by a revision that does not run.
         before.into_iter().chain((!self.unrepaired.is_empty()).then_some(last)).cloned().collect()
     }
 
@@ -93,7 +93,7 @@ impl Model {
         Ok(())
     }
 
-    /// `release`, `files`, `data`: returns what runs if that is as expected.
+    /// `revision`, `files`, `data`: returns what runs if that is as expected.
     pub fn check_state(&self, swarm: &Swarm) -> Result<Versions, Violation> {
         let mut running = Versions::new();
         for key in SERVICES.into_iter().filter(|key| !self.down.contains(key)) {
@@ -106,7 +106,7 @@ impl Model {
             };
             if found.len() as u64 != count || !found.iter().all(may_run) {
                 return Err(violation!(
-                    "release: {key} runs {found:?}, not {count} of {:?}",
+                    "revision: {key} runs {found:?}, not {count} of {:?}",
                     self.allowed[key]
                 ));
             }

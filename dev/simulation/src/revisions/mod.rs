@@ -1,4 +1,4 @@
-//! Weeks in the life of a project: a server, a laptop and CI deploy good and crashing releases,
+//! Weeks in the life of a project: a server, a laptop and CI deploy good and crashing revisions,
 //! with canaries, nightly updates, stops, restores, rollbacks, one-off tasks, edits and changes by
 //! hand. Commands overlap, clients are killed, and the leader changes. After each command, what
 //! runs is compared with the `model`.

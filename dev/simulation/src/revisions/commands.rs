@@ -168,7 +168,7 @@ impl History {
         Err(violation!("advice: it does not help: {said}"))
     }
 
-    /// `verdict`: a deployment fails exactly if one of its releases crashes.
+    /// `verdict`: a deployment fails exactly if one of its revisions crashes.
     pub(super) async fn submit(
         &mut self,
         up: &Up,
@@ -247,7 +247,7 @@ impl History {
         Ok(())
     }
 
-    /// A good release of a failed deployment may have arrived or not. After a bad one, the release
+    /// A good revision of a failed deployment may have arrived or not. After a bad one, the revision
     /// before it runs.
     async fn expect_failure(&mut self, versions: &Versions) -> Result<(), Violation> {
         for (key, version) in versions {
@@ -267,7 +267,7 @@ impl History {
             model.unrepaired.extend(version.crashes.then_some(*key));
         }
         self.model.has_last_failed = true;
-        // The canary of a good release outlives the deployment.
+        // The canary of a good revision outlives the deployment.
         sleep(CANARY_DELAY).await;
         if self.swarm.canary_holds() {
             timeline::record("user", "promote or abort");

@@ -10,14 +10,14 @@ use skep_objects::{
     task::is_alive,
 };
 use skep_proto::{
-    skep::{AddressHolder, AddressHolderKind},
+    skep::{AddressAssignee, AddressAssigneeKind},
     swarmkit::{Network, NetworkAttachment, Node, Service, Task, task_spec::Runtime},
 };
 use skep_store::Tables;
 
 /// The owner of an address.
 #[derive(Clone, Copy, Debug)]
-pub enum Holder<'a> {
+pub enum Assignee<'a> {
     /// The subnet's gateway.
     Gateway,
     /// Kept free under this name.
@@ -36,7 +36,7 @@ pub enum Holder<'a> {
 #[derive(Debug, Default)]
 pub struct Use<'a> {
     /// The owner of each address, unsorted. Invalid addresses are left out.
-    pub held: Vec<(IpAddr, Holder<'a>)>,
+    pub held: Vec<(IpAddr, Assignee<'a>)>,
     /// Services that name it, or that publish ports by it.
     pub services: u64,
     /// Tasks that name it or are attached to it, and have not ended.
@@ -62,7 +62,7 @@ pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a s
             if !skep_allocator::is_released(attachment) {
                 usage.nodes += 1;
             }
-            usage.held.extend(addresses(attachment).map(|address| (address, Holder::Node(node))));
+            usage.held.extend(addresses(attachment).map(|address| (address, Assignee::Node(node))));
         }
     }
     uses
@@ -73,7 +73,7 @@ fn of_network(network: &Network) -> Use<'_> {
     let mut usage = Use::default();
     for config in network.ipam.iter().flat_map(|ipam| &ipam.configs) {
         usage.held.extend(
-            fixed_addresses::parse(&config.gateway).map(|address| (address, Holder::Gateway)),
+            fixed_addresses::parse(&config.gateway).map(|address| (address, Assignee::Gateway)),
         );
         let reserved = config.reserved.iter();
         let reserved =
@@ -81,10 +81,10 @@ fn of_network(network: &Network) -> Use<'_> {
         // Some write the gateway there as well.
         let reserved =
             reserved.filter(|(_, kept)| fixed_addresses::parse(&config.gateway) != Some(*kept));
-        usage.held.extend(reserved.map(|(name, address)| (address, Holder::Reserved(name))));
+        usage.held.extend(reserved.map(|(name, address)| (address, Assignee::Reserved(name))));
         let taken = engine_load_balancer_address(config);
         let taken = taken.filter(|taken| usage.held.iter().all(|(address, _)| address != taken));
-        usage.held.extend(taken.map(|address| (address, Holder::Engines)));
+        usage.held.extend(taken.map(|address| (address, Assignee::Engines)));
     }
     usage
 }
@@ -108,7 +108,7 @@ fn of_service<'a>(
     for ip in service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips) {
         let Some(usage) = uses.get_mut(ip.network_id.as_str()) else { continue };
         usage.held.extend(
-            fixed_addresses::parse(&ip.addr).map(|address| (address, Holder::Service(service))),
+            fixed_addresses::parse(&ip.addr).map(|address| (address, Assignee::Service(service))),
         );
     }
 }
@@ -117,7 +117,7 @@ fn of_task<'a>(uses: &mut HashMap<&'a str, Use<'a>>, task: &'a Task) {
     let holds = cache::holds_addresses(task);
     for attachment in task.networks.iter().filter(|_| holds) {
         let Some(usage) = used(uses, attachment) else { continue };
-        usage.held.extend(addresses(attachment).map(|address| (address, Holder::Task(task))));
+        usage.held.extend(addresses(attachment).map(|address| (address, Assignee::Task(task))));
     }
     if !is_alive(task) {
         return;
@@ -145,29 +145,29 @@ fn addresses(attachment: &NetworkAttachment) -> impl Iterator<Item = IpAddr> + '
     attachment.addresses.iter().filter_map(|text| fixed_addresses::parse(text))
 }
 
-/// Converts the holder of an address to its API message.
-pub fn told(tables: &Tables, address: IpAddr, holder: Holder) -> AddressHolder {
-    let mut told = AddressHolder { address: address.to_string(), ..AddressHolder::default() };
-    match holder {
-        Holder::Gateway => told.set_kind(AddressHolderKind::Gateway),
-        Holder::Reserved(name) => {
-            told.set_kind(AddressHolderKind::Reserved);
+/// Converts the assignee of an address to its API message.
+pub fn told(tables: &Tables, address: IpAddr, assignee: Assignee) -> AddressAssignee {
+    let mut told = AddressAssignee { address: address.to_string(), ..AddressAssignee::default() };
+    match assignee {
+        Assignee::Gateway => told.set_kind(AddressAssigneeKind::Gateway),
+        Assignee::Reserved(name) => {
+            told.set_kind(AddressAssigneeKind::Reserved);
             told.name = name.to_owned();
         }
-        Holder::Engines => {
-            told.set_kind(AddressHolderKind::Reserved);
+        Assignee::Engines => {
+            told.set_kind(AddressAssigneeKind::Reserved);
             told.name = "load balancers".to_owned();
         }
-        Holder::Service(service) => {
-            told.set_kind(AddressHolderKind::Service);
+        Assignee::Service(service) => {
+            told.set_kind(AddressAssigneeKind::Service);
             told.id.clone_from(&service.id);
             told.name = names::service(service).to_owned();
         }
-        Holder::Task(task) => {
+        Assignee::Task(task) => {
             let container = container_id(task);
             told.set_kind(match container {
-                Some(_) => AddressHolderKind::Container,
-                None => AddressHolderKind::Task,
+                Some(_) => AddressAssigneeKind::Container,
+                None => AddressAssigneeKind::Task,
             });
             told.id.clone_from(&task.id);
             told.name = container.map_or_else(|| names::task(task), str::to_owned);
@@ -175,8 +175,8 @@ pub fn told(tables: &Tables, address: IpAddr, holder: Holder) -> AddressHolder {
             let node = tables.get_text::<Node>(&task.node_id);
             told.hostname = node.map_or("", |node| names::hostname(node)).to_owned();
         }
-        Holder::Node(node) => {
-            told.set_kind(AddressHolderKind::Node);
+        Assignee::Node(node) => {
+            told.set_kind(AddressAssigneeKind::Node);
             told.id.clone_from(&node.id);
             told.name = names::hostname(node).to_owned();
         }

@@ -83,7 +83,7 @@ impl Swarm {
         let kept = |number| files::get(&self.volumes.store.view(), STACK, number).ok()?.files;
         let earlier: Option<_> = files::in_effect(&self.history()).into_iter().map(kept).collect();
         if let Some((files, earlier)) = request.files.as_mut().zip(earlier) {
-            project.release_unchanged(files, earlier, &stored_variables());
+            project.revision_unchanged(files, earlier, &stored_variables());
         }
         Ok((request, warnings))
     }

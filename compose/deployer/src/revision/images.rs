@@ -1,4 +1,4 @@
-//! Which image a release has, and whether that is older than the data of its service.
+//! Which image a revision has, and whether that is older than the data of its service.
 
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
@@ -16,7 +16,7 @@ use skep_records::image_updates::{
 };
 use skep_store::Tables;
 
-use super::Releases;
+use super::Revisions;
 use crate::{
     Refused, Swarm,
     content::name,
@@ -37,10 +37,10 @@ pub(super) fn set(spec: &mut ServiceSpec, image: &str) {
     }
 }
 
-/// Returns the image that a user deployed for a release, before any automatic image update.
-pub(super) fn deployed(release: &StackService) -> &str {
-    match release.deployed_image.as_str() {
-        "" => image(release.spec.as_ref()),
+/// Returns the image that a user deployed for a revision, before any automatic image update.
+pub(super) fn deployed(revision: &StackService) -> &str {
+    match revision.deployed_image.as_str() {
+        "" => image(revision.spec.as_ref()),
         before_updates => before_updates,
     }
 }
@@ -68,13 +68,13 @@ fn is_of_same_tag(old: &str, new: &str) -> bool {
     new.digest.is_some() && old.with_digest("") == new.with_digest("")
 }
 
-impl Releases<'_> {
+impl Revisions<'_> {
     /// Returns the indexes of the services in a file that ask for no new image digest. Such a
     /// service has no digest, the one that runs, or the one that ran when the client `named` it.
     pub fn kept_images(swarm: Swarm<'_>, services: &[StackService], named: &[String]) -> Vec<u32> {
         let mut kept = Vec::new();
-        for (index, release) in (0..).zip(services) {
-            let Some(spec) = &release.spec else { continue };
+        for (index, revision) in (0..).zip(services) {
+            let Some(spec) = &revision.spec else { continue };
             let (service, wanted) = (name(Some(spec)), image(Some(spec)));
             // A built image, and a digest in the file, are exactly what the user wants.
             let written = labels::text(spec, IMAGE_LABEL).unwrap_or_default();
@@ -99,7 +99,8 @@ impl Releases<'_> {
     ) -> Result<(), Refused> {
         let mut changed = Vec::new();
         for index in &deployment.kept_images {
-            let spec = services.get_mut(*index as usize).and_then(|release| release.spec.as_mut());
+            let spec =
+                services.get_mut(*index as usize).and_then(|revision| revision.spec.as_mut());
             let Some(spec) = spec else { continue };
             let Some(live) = swarm.service(name(Some(spec))) else { continue };
             let (wanted, running) = (image(Some(spec)), image(live.spec.as_ref()));
@@ -116,30 +117,30 @@ impl Releases<'_> {
     fn has_failed_image(&self, service: &Service) -> bool {
         let has_worked = self.recorded(name_of(service)).iter().any(|recorded| {
             recorded.deployment.has_worked
-                && recorded.release.last_good.is_none()
-                && image(recorded.release.spec.as_ref()) == image(service.spec.as_ref())
+                && recorded.revision.last_good.is_none()
+                && image(recorded.revision.spec.as_ref()) == image(service.spec.as_ref())
         });
         UpdatePhase::of(service).has_failed()
             && !has_worked
             && !may_have_migrated(self.tables, service)
     }
 
-    /// Records the image that a user has deployed, in the releases that have one from an update.
+    /// Records the image that a user has deployed, in the revisions that have one from an update.
     pub(super) fn note_deployed_images(
         &self,
         swarm: Swarm<'_>,
         deployment: &Deployment,
         services: &mut [StackService],
     ) {
-        for release in services.iter_mut().filter(|release| !release.spec.iter().any(is_step)) {
-            let live = swarm.service(name(release.spec.as_ref()));
+        for revision in services.iter_mut().filter(|revision| !revision.spec.iter().any(is_step)) {
+            let live = swarm.service(name(revision.spec.as_ref()));
             let Some(spec) = live.and_then(|live| live.spec.as_ref()) else { continue };
-            let (wanted, running) = (image(release.spec.as_ref()), image(Some(spec)));
+            let (wanted, running) = (image(revision.spec.as_ref()), image(Some(spec)));
             if wanted == running {
-                release.deployed_image = self.image_before_updates(spec);
+                revision.deployed_image = self.image_before_updates(spec);
             } else if deployment.origin == IMAGE_ORIGIN {
                 let before = self.image_before_updates(spec);
-                release.deployed_image =
+                revision.deployed_image =
                     if before.is_empty() { running.to_owned() } else { before };
             }
         }
@@ -152,14 +153,14 @@ impl Releases<'_> {
         let found = self.recorded(name(Some(spec))).iter().find(|recorded| {
             let is_failed_update = recorded.deployment.origin == IMAGE_ORIGIN
                 && recorded.deployment.state() == DeploymentState::Failed;
-            !is_failed_update && image(recorded.release.spec.as_ref()) == image(Some(spec))
+            !is_failed_update && image(recorded.revision.spec.as_ref()) == image(Some(spec))
         });
-        found.map(|recorded| recorded.release.deployed_image.clone()).unwrap_or_default()
+        found.map(|recorded| recorded.revision.deployed_image.clone()).unwrap_or_default()
     }
 
     /// A warning for each of these services whose data gets an older image than it has had.
     pub fn older_images(&self, swarm: Swarm<'_>, services: &[StackService]) -> Vec<String> {
-        let specs = services.iter().filter_map(|release| release.spec.as_ref());
+        let specs = services.iter().filter_map(|revision| revision.spec.as_ref());
         let with_data = specs.filter(|spec| has_data(spec) && !is_step(spec));
         with_data
             .filter_map(|spec| self.older_image(swarm.service(name(Some(spec)))?, spec))
@@ -174,14 +175,14 @@ impl Releases<'_> {
             recorded.deployment.origin == IMAGE_ORIGIN
                 && recorded.deployment.state() == DeploymentState::Started
         });
-        let current = image(of_update.map_or(&live.spec, |update| &update.release.spec).as_ref());
+        let current = image(of_update.map_or(&live.spec, |update| &update.revision.spec).as_ref());
         if wanted == current {
             return None;
         }
         let has_had_data = of_update.is_some()
             || has_run(self.tables, live, current)
             || recorded.iter().any(|recorded| {
-                recorded.deployment.has_worked && image(recorded.release.spec.as_ref()) == current
+                recorded.deployment.has_worked && image(recorded.revision.spec.as_ref()) == current
             });
         let update = updates(self.tables).into_iter().rfind(|update| {
             let mut updated = update.services.iter();
@@ -205,8 +206,8 @@ impl Releases<'_> {
         let (mut uses, mut is_set_by_hand) = (Vec::new(), false);
         for record in &self.history.records {
             uses.extend(record.deployment.run_images.get(wanted));
-            let mut releases = record.content(self.tables).into_iter().flat_map(|it| &it.services);
-            if releases.any(|release| image(release.spec.as_ref()) == wanted) {
+            let mut revisions = record.content(self.tables).into_iter().flat_map(|it| &it.services);
+            if revisions.any(|revision| image(revision.spec.as_ref()) == wanted) {
                 uses.push(record.deployment.created_at.unwrap_or_default().seconds);
                 // The oldest record comes last, and decides.
                 is_set_by_hand = record.deployment.origin == FOUND_ORIGIN;
@@ -222,7 +223,7 @@ impl Releases<'_> {
     fn is_first_of(&self, service: &str, one: &str, other: &str) -> bool {
         let oldest_first = self.recorded(service).iter().rev();
         let mut images = oldest_first.flat_map(|recorded| {
-            [deployed(recorded.release), image(recorded.release.spec.as_ref())]
+            [deployed(recorded.revision), image(recorded.revision.spec.as_ref())]
         });
         images.find(|image| [one, other].contains(image)) == Some(one)
     }
@@ -235,7 +236,7 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
     let stack = &deployment.stack;
     let history = History::read(tables, stack).ok().filter(|_| deployment.origin != IMAGE_ORIGIN);
     let Some(history) = history else { return Vec::new() };
-    let releases = Releases::new(tables, stack, &history);
+    let revisions = Revisions::new(tables, stack, &history);
     let services = Vec::from_iter(lasting_services(tables, stack).into_iter().map(|it| &**it));
 
     let mut warnings = Vec::new();
@@ -247,7 +248,7 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
                  it; deploy a fix, or return to the older image with 'skep stack rollback {stack}'; {}",
                 name_of(*service),
                 shown(image),
-                way_to_old_data(&releases.backups_before_image(&[service], image))
+                way_to_old_data(&revisions.backups_before_image(&[service], image))
             ));
         }
     }
@@ -263,7 +264,7 @@ pub fn kept_after_failure(tables: &Tables, deployment: &Deployment) -> Vec<Strin
         let owner =
             services.iter().find(|it| Some(name_of(**it)) == spec.and_then(steps::service_of));
         let has_new_image = owner.is_some_and(|owner| image(owner.spec.as_ref()) != image(spec));
-        let backups = releases.backups_before_image(&services, image(spec));
+        let backups = revisions.backups_before_image(&services, image(spec));
         if has_new_image && !backups.is_empty() {
             let (name, restores) = (name_of(step), restore_commands(&backups));
             warnings.push(format!(

@@ -22,7 +22,7 @@ use crate::{Violation, timeline};
 const TASK_DELAY: Duration = Duration::from_secs(5);
 
 impl History {
-    /// `run`: the task has the release of the folder, and no service changes.
+    /// `run`: the task has the revision of the folder, and no service changes.
     pub(super) async fn run_once(&mut self) -> Result<(), Violation> {
         let up = Up { only: Some("worker"), ..self.random_up() };
         let request = self.prepare(&up).await?;
@@ -51,7 +51,7 @@ impl History {
 
     /// `redeploy`: the kept files deploy nothing that an earlier command has left out.
     pub(super) async fn redeploy(&mut self) -> Result<(), Violation> {
-        // The files that a concurrent command has added count as a change of the release.
+        // The files that a concurrent command has added count as a change of the revision.
         if !self.model.is_in_order() || !self.model.untracked_code.is_empty() {
             return Ok(());
         }
@@ -66,7 +66,7 @@ impl History {
         }
     }
 
-    /// Adds a replica by hand. A rollback then still steps back to the earlier release, and a
+    /// Adds a replica by hand. A rollback then still steps back to the earlier revision, and a
     /// deployment returns to the file's number.
     pub(super) async fn scale_by_hand(&mut self) -> Result<(), Violation> {
         if !self.model.is_in_order() {

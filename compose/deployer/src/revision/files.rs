@@ -1,7 +1,7 @@
 //! Which of the project's files each volume should have.
 //!
 //! A volume gets the files of a deployment before its services change. It keeps them as long as
-//! those services have that release. If they return to another one, so do the files.
+//! those services have that revision. If they return to another one, so do the files.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -75,13 +75,13 @@ pub fn steps(
         // A volume gets its first list from MergeFiles, which checks the client's rights to it.
         let Some(at) = stored.iter().position(|list| list.volume == asked.volume) else { continue };
         let current = stored.swap_remove(at);
-        let Some(files) = services.iter().find_map(|release| list(release, &asked.volume)) else {
+        let Some(files) = services.iter().find_map(|revision| list(revision, &asked.volume)) else {
             continue;
         };
         let wanted = if is_rollback(deployment) {
-            of_earlier_release(&current, files)
+            of_earlier_revision(&current, files)
         } else {
-            of_release(VolumeFiles { stack: deployment.stack.clone(), ..asked.clone() }, files)
+            of_revision(VolumeFiles { stack: deployment.stack.clone(), ..asked.clone() }, files)
         };
         steps.push(Step { wanted, forced: unpacked(change).forced });
     }
@@ -112,23 +112,23 @@ pub fn seeing(
     volume: &str,
     paths: &[String],
 ) -> Vec<u32> {
-    let sees = |release: &StackService| {
-        mounts(task(release)).iter().filter(|mount| mount.source == volume).any(|mount| {
+    let sees = |revision: &StackService| {
+        mounts(task(revision)).iter().filter(|mount| mount.source == volume).any(|mount| {
             let subpath = mount.volume_options.as_ref().map_or("", |options| &options.subpath);
             paths.iter().any(|path| std::path::Path::new(path).starts_with(subpath))
         })
     };
     users(deployment, services, volume)
-        .filter(|(_, release)| sees(release))
+        .filter(|(_, revision)| sees(revision))
         .map(|(index, _)| index)
         .collect()
 }
 
-/// Returns the file lists for the volumes whose files do not match the releases that their services
+/// Returns the file lists for the volumes whose files do not match the revisions that their services
 /// run.
 pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeFiles>, Refused> {
     let mut stored = volume_files::of_stack(tables, stack)?;
-    stored.retain(|list| !list.release.is_empty());
+    stored.retain(|list| !list.revision.is_empty());
     if stored.is_empty() {
         return Ok(Vec::new());
     }
@@ -147,8 +147,8 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
     let mut due = Vec::new();
     for current in stored {
         let Some(files) = wanted(tables, &begun, continuing, &current.volume) else { continue };
-        let wanted = of_earlier_release(&current, &files);
-        if wanted.release != current.release {
+        let wanted = of_earlier_revision(&current, &files);
+        if wanted.revision != current.revision {
             due.push(wanted);
         }
     }
@@ -156,7 +156,7 @@ pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeF
 }
 
 /// Returns the files that `volume` should have: those of the newest deployment whose services all
-/// run its release. If they run releases of several deployments, the last deployment that worked
+/// run its revision. If they run revisions of several deployments, the last deployment that worked
 /// decides. `continuing` is the number of the running deployment.
 pub(super) fn wanted(
     tables: &Tables,
@@ -172,10 +172,12 @@ pub(super) fn wanted(
                 && deployment.applied.iter().all(|applied| applied.index != index)
         };
         let mut agreeing = None;
-        for (index, release) in users(deployment, services, volume) {
-            match tables.find_one::<Service>(By::Name(name(release.spec.as_ref()).to_owned())) {
-                _ if is_ahead(index) => agreeing = agreeing.or(Some(release)),
-                Some(live) if runs(tables, live, release) => agreeing = agreeing.or(Some(release)),
+        for (index, revision) in users(deployment, services, volume) {
+            match tables.find_one::<Service>(By::Name(name(revision.spec.as_ref()).to_owned())) {
+                _ if is_ahead(index) => agreeing = agreeing.or(Some(revision)),
+                Some(live) if runs(tables, live, revision) => {
+                    agreeing = agreeing.or(Some(revision))
+                }
                 Some(_) => {
                     agreeing = None;
                     break;
@@ -184,26 +186,32 @@ pub(super) fn wanted(
                 None => {}
             }
         }
-        if let Some(release) = agreeing {
-            return recorded_list(tables, deployment, release, volume);
+        if let Some(revision) = agreeing {
+            return recorded_list(tables, deployment, revision, volume);
         }
     }
     let good = begun.iter().find(|record| record.deployment.has_worked)?;
-    let release = good.content(tables)?.services.iter().find(|release| is_user(release, volume))?;
-    recorded_list(tables, &good.deployment, release.last_good.as_deref().unwrap_or(release), volume)
+    let revision =
+        good.content(tables)?.services.iter().find(|revision| is_user(revision, volume))?;
+    recorded_list(
+        tables,
+        &good.deployment,
+        revision.last_good.as_deref().unwrap_or(revision),
+        volume,
+    )
 }
 
-/// Whether the service's tasks start with the files of this release. After a failed update, its
+/// Whether the service's tasks start with the files of this revision. After a failed update, its
 /// slots return to the spec before.
-pub(super) fn runs(tables: &Tables, service: &Service, release: &StackService) -> bool {
+pub(super) fn runs(tables: &Tables, service: &Service, revision: &StackService) -> bool {
     let has_gone_back = UpdatePhase::of(service) == UpdatePhase::Failed
         && ServiceSettings::of_service(service).restores_last_good()
         && !may_have_migrated(tables, service);
     if has_gone_back {
         let good = proven_spec::spec(tables, service);
-        return good.is_some_and(|good| label(good.task.as_deref()) == label(task(release)));
+        return good.is_some_and(|good| label(good.task.as_deref()) == label(task(revision)));
     }
-    label(service.task_spec()) == label(task(release))
+    label(service.task_spec()) == label(task(revision))
 }
 
 /// All lists that the history has for a volume.
@@ -215,22 +223,23 @@ pub fn earlier(
     let mut lists = Vec::new();
     for record in &History::read(tables, stack)?.records {
         let services = record.content(tables).into_iter().flat_map(|content| &content.services);
-        let users = services.flat_map(with_last_good).filter(|release| is_user(release, volume));
-        lists.extend(
-            users.filter_map(|release| recorded_list(tables, &record.deployment, release, volume)),
-        );
+        let users = services.flat_map(with_last_good).filter(|revision| is_user(revision, volume));
+        lists
+            .extend(users.filter_map(|revision| {
+                recorded_list(tables, &record.deployment, revision, volume)
+            }));
     }
     lists.dedup();
     Ok(lists)
 }
 
-/// Moves the files of a request into the releases that mount their volumes.
+/// Moves the files of a request into the revisions that mount their volumes.
 pub(crate) fn attach(changes: &mut [FileChange], services: &mut [StackService]) {
     changes.iter_mut().for_each(pack);
     for wanted in changes.iter_mut().filter_map(|change| change.wanted.as_mut()) {
         let files = std::mem::take(&mut wanted.files);
-        for release in services.iter_mut().filter(|release| is_user(release, &wanted.volume)) {
-            release.volume_files.push(bare(&wanted.volume, files.clone()));
+        for revision in services.iter_mut().filter(|revision| is_user(revision, &wanted.volume)) {
+            revision.volume_files.push(bare(&wanted.volume, files.clone()));
         }
     }
 }
@@ -242,7 +251,7 @@ pub(super) fn in_volumes_of(tables: &Tables, stack: &str, spec: &ServiceSpec) ->
         // Without its list, a rollback leaves a volume as it is.
         let stored = volume_files::get(tables, stack, &mount.source);
         if let Some(stored) = stored.unreadable_as_absent()
-            && !stored.release.is_empty()
+            && !stored.revision.is_empty()
             && lists.iter().all(|list| list.volume != stored.volume)
         {
             lists.push(bare(&stored.volume, settled(stored.files.iter()).collect()));
@@ -266,7 +275,7 @@ pub(super) fn keep_foreign(
         let change =
             changes.find(|change| change.wanted.iter().any(|it| it.volume == stored.volume));
         let Some(change) = &change.map(unpacked) else { continue };
-        let lists = services.iter_mut().flat_map(|release| &mut release.volume_files);
+        let lists = services.iter_mut().flat_map(|revision| &mut revision.volume_files);
         for list in lists.filter(|list| list.volume == stored.volume) {
             list.files = with_foreign(change, &stored, std::mem::take(&mut list.files));
         }
@@ -302,7 +311,7 @@ fn with_foreign(
         };
         files.insert(file.path.clone(), file);
     }
-    // The client has not seen the others. Code of another commit is no part of this release, but
+    // The client has not seen the others. Code of another commit is no part of this revision, but
     // nobody has agreed to the deletion of untracked files.
     now.retain(|path, file| {
         !removed.contains(path) && (file.checkout != 0 || is_data(kinds, path))
@@ -311,7 +320,7 @@ fn with_foreign(
     files.into_values().collect()
 }
 
-/// Lets a rollback to `target` change the files of its releases' volumes. Returns a warning for
+/// Lets a rollback to `target` change the files of its revisions' volumes. Returns a warning for
 /// each volume whose files that deployment has not recorded.
 pub(super) fn return_to(
     tables: &Tables,
@@ -322,9 +331,9 @@ pub(super) fn return_to(
     let mut warnings = Vec::new();
     for VolumeFiles { volume, has_changed, .. } in volume_files::of_stack(tables, &target.stack)? {
         let mut users: Vec<_> =
-            services.iter_mut().filter(|release| is_user(release, &volume)).collect();
+            services.iter_mut().filter(|revision| is_user(revision, &volume)).collect();
         let found =
-            users.iter().find_map(|release| recorded_list(tables, target, release, &volume));
+            users.iter().find_map(|revision| recorded_list(tables, target, revision, &volume));
         let Some(files) = found else {
             if has_changed && !users.is_empty() {
                 warnings.push(format!(
@@ -333,9 +342,9 @@ pub(super) fn return_to(
             }
             continue;
         };
-        for release in &mut users {
-            release.volume_files.retain(|list| list.volume != volume);
-            release.volume_files.push(bare(&volume, files.clone()));
+        for revision in &mut users {
+            revision.volume_files.retain(|list| list.volume != volume);
+            revision.volume_files.push(bare(&volume, files.clone()));
         }
         let wanted = Some(bare(&volume, Vec::new()));
         deployment.file_changes.push(FileChange { wanted, ..FileChange::default() });
@@ -347,18 +356,18 @@ pub(super) fn return_to(
 fn recorded_list(
     tables: &Tables,
     deployment: &Deployment,
-    release: &StackService,
+    revision: &StackService,
     volume: &str,
 ) -> Option<Vec<VolumeFile>> {
-    if let Some(files) = list(release, volume) {
+    if let Some(files) = list(revision, volume) {
         return Some(files.to_vec());
     }
     let kept = crate::files::stored(tables, deployment).unreadable_as_absent()?;
     kept.volume_files.into_iter().find(|list| list.volume == volume).map(|list| list.files)
 }
 
-pub(super) fn list<'r>(release: &'r StackService, volume: &str) -> Option<&'r [VolumeFile]> {
-    release.volume_files.iter().find(|list| list.volume == volume).map(|list| &list.files[..])
+pub(super) fn list<'r>(revision: &'r StackService, volume: &str) -> Option<&'r [VolumeFile]> {
+    revision.volume_files.iter().find(|list| list.volume == volume).map(|list| &list.files[..])
 }
 
 /// Returns the services that a deployment applies and that mount the volume, with their indexes.
@@ -367,19 +376,19 @@ pub(super) fn users<'s>(
     services: &'s [StackService],
     volume: &str,
 ) -> impl Iterator<Item = (u32, &'s StackService)> {
-    (0..).zip(services).filter(move |(index, release)| {
-        is_user(release, volume) && !deployment.left.contains(index)
+    (0..).zip(services).filter(move |(index, revision)| {
+        is_user(revision, volume) && !deployment.left.contains(index)
     })
 }
 
 /// A step has the volumes of its service.
-fn is_user(release: &StackService, volume: &str) -> bool {
-    mounts(task(release)).iter().any(|mount| mount.source == volume)
-        && !release.spec.as_ref().is_some_and(is_step)
+fn is_user(revision: &StackService, volume: &str) -> bool {
+    mounts(task(revision)).iter().any(|mount| mount.source == volume)
+        && !revision.spec.as_ref().is_some_and(is_step)
 }
 
-pub(super) fn task(release: &StackService) -> Option<&TaskSpec> {
-    release.spec.as_ref()?.task.as_deref()
+pub(super) fn task(revision: &StackService) -> Option<&TaskSpec> {
+    revision.spec.as_ref()?.task.as_deref()
 }
 
 /// Removes the traces of an interrupted change from a file list: pending digests, and files that
@@ -394,16 +403,16 @@ fn bare(volume: &str, files: Vec<VolumeFile>) -> VolumeFiles {
 }
 
 /// Builds the file list to store once a volume has received these files.
-fn of_release(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
+fn of_revision(settings: VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     let list = bare("", files.to_vec());
-    let release = short_digest(&list.encode_to_vec()).into();
-    VolumeFiles { files: list.files, release, ..settings }
+    let revision = short_digest(&list.encode_to_vec()).into();
+    VolumeFiles { files: list.files, revision, ..settings }
 }
 
-/// Builds the file list to store when a volume is rolled back to an earlier release.
-fn of_earlier_release(current: &VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
+/// Builds the file list to store when a volume is rolled back to an earlier revision.
+fn of_earlier_revision(current: &VolumeFiles, files: &[VolumeFile]) -> VolumeFiles {
     VolumeFiles {
         files: volume_files::with_earlier_code(current, files),
-        ..of_release(current.clone(), files)
+        ..of_revision(current.clone(), files)
     }
 }

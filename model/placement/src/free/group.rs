@@ -1,4 +1,4 @@
-//! Releases a data group. One member alone would only follow the others back.
+//! Frees a data group. One member alone would only follow the others back.
 
 use skep_objects::{
     names,
@@ -12,18 +12,18 @@ use skep_records::{
 };
 use skep_store::{BATCH_CHANGES_MAX, Tx};
 
-use super::{ReleaseError, check_pin};
+use super::{FreeError, check_pin};
 use crate::{Members, pins, record::occupies, sticky_slots, waiting_tasks::update_task};
 
 /// Lets the group of the service `name` start anywhere, or on the node `to`. Returns the former
 /// records of its slots.
-pub(super) fn release(
+pub(super) fn free_slots(
     tx: &mut Tx,
     members: &Members,
     name: &str,
     to: Option<NodeId>,
-) -> Result<Vec<StickySlot>, ReleaseError> {
-    let refused = |why: String| Err(ReleaseError::Refused(why));
+) -> Result<Vec<StickySlot>, FreeError> {
+    let refused = |why: String| Err(FreeError::Refused(why));
     let stays = |node_id: &str| to.is_some_and(|to| to.as_str() == node_id);
     if let Some(task) = members.tasks(tx).find(|task| occupies(tx, task) && !stays(&task.node_id)) {
         let running = names::task(task);
@@ -40,29 +40,29 @@ pub(super) fn release(
             delete_damaged::<StickySlot>(tx, &slot_key(service, slot))?;
         }
     }
-    let mut released = members.slots(tx)?;
-    released.retain(|record| !record.node_id.is_empty() && !stays(&record.node_id));
+    let mut freed = members.slots(tx)?;
+    freed.retain(|record| !record.node_id.is_empty() && !stays(&record.node_id));
     let mut found = Vec::new();
     for volume in members.volumes() {
         found.extend(pins::of_volume(tx, &volume)?.into_iter().filter(|pin| !stays(&pin.node_id)));
     }
-    if released.is_empty() && found.is_empty() && to.is_none() {
+    if freed.is_empty() && found.is_empty() && to.is_none() {
         return refused(format!("{name} is not kept on any node"));
     }
-    if released.len() + found.len() > BATCH_CHANGES_MAX {
-        return refused(format!("{} slots are too many at once; scale down", released.len()));
+    if freed.len() + found.len() > BATCH_CHANGES_MAX {
+        return refused(format!("{} slots are too many at once; scale down", freed.len()));
     }
     for pin in &found {
         check_pin(tx, pin, name, |service| members.contains(service))?;
         pins::relocate(tx, pin, to)?;
     }
     // A record without a node keeps the volumes of the old node from leading the group back.
-    let keys = released.iter().map(|record| (record.service_name.clone(), record.slot));
+    let keys = freed.iter().map(|record| (record.service_name.clone(), record.slot));
     for (service, slot) in keys.chain(first_slots) {
         sticky_slots::set(tx, &service, slot, to)?;
     }
     let waiting = members.tasks(tx).filter(|task| is_alive(task) && task.node_id.is_empty());
     let waiting: Vec<Task> = waiting.take(BATCH_CHANGES_MAX).cloned().collect();
     waiting.iter().try_for_each(|task| update_task(tx, task))?;
-    Ok(released)
+    Ok(freed)
 }

@@ -23,7 +23,7 @@ use super::{
 
 /// Returns the tasks that occupy a slot: the wanted ones, or else the last one if it will not be
 /// replaced. `tasks` are all tasks of the slot, oldest first.
-pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
+pub(super) fn occupants<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
     let wanted: Vec<_> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
     if !wanted.is_empty() {
         return wanted;

@@ -1,4 +1,4 @@
-//! Services that share a folder of code. If the release of one fails, the folder gets its earlier
+//! Services that share a folder of code. If the revision of one fails, the folder gets its earlier
 //! files again. The others have started with the new files, so they must go back too.
 
 use skep_objects::{
@@ -24,7 +24,7 @@ use crate::{
     history::{History, IMAGE_ORIGIN},
 };
 
-/// A service that runs a release whose files its volume does not keep.
+/// A service that runs a revision whose files its volume does not keep.
 pub struct Reversal {
     /// The service as it is.
     pub service: Service,
@@ -65,17 +65,17 @@ pub fn reversals(tables: &Tables, stack: &str, running: Running) -> Result<Vec<R
     let mut reversals: Vec<Reversal> = Vec::new();
     for stored in volume_files::of_stack(tables, stack)? {
         let Some(kept) = files::wanted(tables, &begun, None, &stored.volume) else { continue };
-        for (_, release) in files::users(&failed.deployment, &content.services, &stored.volume) {
-            let service = name(release.spec.as_ref());
+        for (_, revision) in files::users(&failed.deployment, &content.services, &stored.volume) {
+            let service = name(revision.spec.as_ref());
             let before = good.services.iter().find(|it| name(it.spec.as_ref()) == service);
             let live = tables.find_one::<Service>(By::Name(service.to_owned()));
             let Some((before, live)) = before.zip(live) else { continue };
             let label_before = label(task(before.last_good.as_deref().unwrap_or(before)));
 
-            let has_lost_files = files::list(release, &stored.volume).is_some_and(|it| it != kept)
-                && label_before != label(task(release));
+            let has_lost_files = files::list(revision, &stored.volume).is_some_and(|it| it != kept)
+                && label_before != label(task(revision));
             let has_started_with_them =
-                files::runs(tables, live, release) && !UpdatePhase::of(live).has_failed();
+                files::runs(tables, live, revision) && !UpdatePhase::of(live).has_failed();
             if has_lost_files
                 && has_started_with_them
                 && reversals.iter().all(|other| other.service.id != live.id)

@@ -1,4 +1,4 @@
-//! The release that a service has while it is stopped.
+//! The revision that a service has while it is stopped.
 //!
 //! After a failed update, only its tasks still have the spec that works. They go when the service
 //! is scaled to 0, and the next start would run the failed spec.

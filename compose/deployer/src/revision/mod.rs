@@ -1,17 +1,17 @@
-//! Decides which releases should run. A release is everything that one service gets from a
+//! Decides which revisions should run. A revision is everything that one service gets from a
 //! deployment: its spec with the image's digest and the variables, and the project's files in its
 //! volumes. The content of a deployment has one for each service of the stack. Whether a service is
-//! stopped is not part of its release.
+//! stopped is not part of its revision.
 //!
-//! A request is an intent, and may be old when its turn comes. So `Releases::resolve` turns it
-//! into releases for the plan, and again when the deployment starts:
+//! A request is an intent, and may be old when its turn comes. So `Revisions::resolve` turns it
+//! into revisions for the plan, and again when the deployment starts:
 //!
 //! - `images`: which digest a service keeps, and whether its data gets an older image.
 //! - [`files`]: which files each volume should have, also after a service has gone back.
 //! - [`shared_code`]: the services that go back with the files of another one.
 //! - `carry_over`: the services that the deployment leaves alone.
 //!
-//! `rollback` chooses the releases that a rollback returns to, and [`stop`] the one that a stopped
+//! `rollback` chooses the revisions that a rollback returns to, and [`stop`] the one that a stopped
 //! service starts with.
 
 mod carry_over;
@@ -42,32 +42,32 @@ use crate::{
     swarm::{lasting_services, name_of},
 };
 
-/// The releases that the services of one stack have, and have had.
-pub(crate) struct Releases<'h> {
+/// The revisions that the services of one stack have, and have had.
+pub(crate) struct Revisions<'h> {
     tables: &'h Tables,
     stack: &'h str,
     history: &'h History,
-    /// The recorded releases of each service, newest first, by service name. Built on first use.
+    /// The recorded revisions of each service, newest first, by service name. Built on first use.
     by_service: OnceCell<HashMap<&'h str, Vec<Recorded<'h>>>>,
 }
 
-/// A release in a deployment that has begun.
+/// A revision in a deployment that has begun.
 #[derive(Clone, Copy)]
 struct Recorded<'h> {
     deployment: &'h Deployment,
     content: &'h StackContent,
-    release: &'h StackService,
+    revision: &'h StackService,
     /// Whether the deployment has only carried it over.
     is_left: bool,
 }
 
-impl<'h> Releases<'h> {
-    pub fn new(tables: &'h Tables, stack: &'h str, history: &'h History) -> Releases<'h> {
-        Releases { tables, stack, history, by_service: OnceCell::new() }
+impl<'h> Revisions<'h> {
+    pub fn new(tables: &'h Tables, stack: &'h str, history: &'h History) -> Revisions<'h> {
+        Revisions { tables, stack, history, by_service: OnceCell::new() }
     }
 
-    /// Completes the releases that a deployment applies from the stack as it is now. `services`
-    /// are those releases. Repeating it changes nothing.
+    /// Completes the revisions that a deployment applies from the stack as it is now. `services`
+    /// are those revisions. Repeating it changes nothing.
     pub fn resolve(
         &self,
         swarm: Swarm<'_>,
@@ -91,11 +91,11 @@ impl<'h> Releases<'h> {
         services: &[StackService],
     ) -> Vec<u32> {
         let mut stopped = Vec::new();
-        for (index, release) in (0..).zip(services) {
-            let live = swarm.service(name(release.spec.as_ref()));
+        for (index, revision) in (0..).zip(services) {
+            let live = swarm.service(name(revision.spec.as_ref()));
             let Some(live) = live.filter(|live| is_stopped(live)) else { continue };
             if deployment.origin == IMAGE_ORIGIN
-                || deployment.is_undo && is_same(release, &self.of_service(live))
+                || deployment.is_undo && is_same(revision, &self.of_service(live))
             {
                 stopped.push(index);
             }
@@ -103,14 +103,14 @@ impl<'h> Releases<'h> {
         stopped
     }
 
-    /// Returns the current releases of the stack's services, ordered by name. `pre_start` steps are
+    /// Returns the current revisions of the stack's services, ordered by name. `pre_start` steps are
     /// not included.
     pub fn current(&self) -> Vec<StackService> {
         let services = lasting_services(self.tables, self.stack);
         services.into_iter().map(|service| self.of_service(service)).collect()
     }
 
-    /// Returns whether the current releases of the services are the ones that this deployment
+    /// Returns whether the current revisions of the services are the ones that this deployment
     /// recorded.
     pub fn are_those_of(&self, record: &Record) -> bool {
         record
@@ -118,18 +118,18 @@ impl<'h> Releases<'h> {
             .is_some_and(|content| are_same(&content.services, &self.current()))
     }
 
-    /// Builds the current release of a live service.
+    /// Builds the current revision of a live service.
     fn of_service(&self, service: &Service) -> StackService {
         let mut spec = written_spec(self.tables, service);
         take_credentials(&mut spec);
-        let newest = self.recorded(name_of(service)).first().map(|recorded| recorded.release);
+        let newest = self.recorded(name_of(service)).first().map(|recorded| recorded.revision);
         if is_stopped(service)
-            && let Some(count) = newest.and_then(|release| replicas(release.spec.as_ref()?))
+            && let Some(count) = newest.and_then(|revision| replicas(revision.spec.as_ref()?))
         {
             set_replicas(&mut spec, count);
         }
         StackService {
-            after: newest.map(|release| release.after.clone()).unwrap_or_default(),
+            after: newest.map(|revision| revision.after.clone()).unwrap_or_default(),
             volume_files: files::in_volumes_of(self.tables, self.stack, &spec),
             deployed_image: self.image_before_updates(&spec),
             last_good: None,
@@ -152,10 +152,10 @@ impl<'h> Releases<'h> {
             // The services that are left come last.
             let applied = content.services.len().saturating_sub(deployment.left.len());
             for (index, entry) in content.services.iter().enumerate() {
-                for release in with_last_good(entry) {
+                for revision in with_last_good(entry) {
                     let recorded =
-                        Recorded { deployment, content, release, is_left: index >= applied };
-                    by_service.entry(name(release.spec.as_ref())).or_default().push(recorded);
+                        Recorded { deployment, content, revision, is_left: index >= applied };
+                    by_service.entry(name(revision.spec.as_ref())).or_default().push(recorded);
                 }
             }
         }
@@ -163,27 +163,27 @@ impl<'h> Releases<'h> {
     }
 }
 
-/// A release, and the one that stands in for it if it did not work.
-pub(crate) fn with_last_good(release: &StackService) -> impl Iterator<Item = &StackService> {
-    std::iter::once(release).chain(release.last_good.as_deref())
+/// A revision, and the one that stands in for it if it did not work.
+pub(crate) fn with_last_good(revision: &StackService) -> impl Iterator<Item = &StackService> {
+    std::iter::once(revision).chain(revision.last_good.as_deref())
 }
 
-/// Whether a deployment's `releases` are the `others`. A carried-over service matches with its last
-/// good release too: going back to that is no change by hand.
-fn are_same(releases: &[StackService], others: &[StackService]) -> bool {
-    let is_lasting = |release: &&StackService| !release.spec.as_ref().is_some_and(is_step);
+/// Whether a deployment's `revisions` are the `others`. A carried-over service matches with its last
+/// good revision too: going back to that is no change by hand.
+fn are_same(revisions: &[StackService], others: &[StackService]) -> bool {
+    let is_lasting = |revision: &&StackService| !revision.spec.as_ref().is_some_and(is_step);
     let others: Vec<_> = others.iter().filter(is_lasting).collect();
-    if releases.iter().filter(is_lasting).count() != others.len() {
+    if revisions.iter().filter(is_lasting).count() != others.len() {
         return false;
     }
-    let indexes = indexes(releases);
+    let indexes = indexes(revisions);
     others.into_iter().all(|other| {
         let Some(&index) = indexes.get(name(other.spec.as_ref())) else { return false };
-        with_last_good(&releases[index]).any(|release| is_same(release, other))
+        with_last_good(&revisions[index]).any(|revision| is_same(revision, other))
     })
 }
 
-/// Whether two releases are the same for a user: they differ at most by restarts, by the
+/// Whether two revisions are the same for a user: they differ at most by restarts, by the
 /// autoscaler, and by updates of their image.
 pub(crate) fn is_same(one: &StackService, other: &StackService) -> bool {
     let (mut spec, mut other_spec) = (as_deployed(one), as_deployed(other));
@@ -197,11 +197,11 @@ pub(crate) fn is_same(one: &StackService, other: &StackService) -> bool {
     spec == other_spec
 }
 
-/// Returns a release's spec with the image that a user deployed, before any automatic update.
-fn as_deployed(release: &StackService) -> ServiceSpec {
-    let mut spec = release.spec.clone().unwrap_or_default();
-    if !release.deployed_image.is_empty() {
-        images::set(&mut spec, &release.deployed_image);
+/// Returns a revision's spec with the image that a user deployed, before any automatic update.
+fn as_deployed(revision: &StackService) -> ServiceSpec {
+    let mut spec = revision.spec.clone().unwrap_or_default();
+    if !revision.deployed_image.is_empty() {
+        images::set(&mut spec, &revision.deployed_image);
     }
     spec
 }

@@ -10,23 +10,23 @@ use super::change::{Change, container, describe_task, state, task_spec};
 use crate::{Violation, operator::specs::is_failing};
 
 /// An image, and the IDs of its secrets.
-type Release = (String, Vec<String>);
+type Revision = (String, Vec<String>);
 
 #[derive(Default)]
-pub struct Releases {
-    /// For each service with a completed update: its release, and all that were requested since.
-    allowed: BTreeMap<String, Vec<Release>>,
+pub struct Revisions {
+    /// For each service with a completed update: its revision, and all that were requested since.
+    allowed: BTreeMap<String, Vec<Revision>>,
 }
 
-impl Releases {
+impl Revisions {
     pub fn check(&mut self, change: &Change) -> Result<(), Violation> {
         for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
             let Some(allowed) = self.allowed.get_mut(&new.id) else { continue };
-            allowed.push(release(task_spec(new)));
+            allowed.push(revision(task_spec(new)));
             // Two specs can be written within one step.
             if new.previous_spec_version != old.previous_spec_version {
                 let previous = new.previous_spec.as_ref();
-                allowed.extend(previous.map(|spec| release(spec.task.as_deref())));
+                allowed.extend(previous.map(|spec| revision(spec.task.as_deref())));
             }
         }
         for (old, new) in change.of::<Task>() {
@@ -36,7 +36,7 @@ impl Releases {
                 continue;
             };
             if let Some(allowed) = self.allowed.get(&task.service_id)
-                && !allowed.contains(&release(task.spec.as_deref()))
+                && !allowed.contains(&revision(task.spec.as_deref()))
             {
                 let (task, completed) = (describe_task(change.new, task), &allowed[0].0);
                 return Err(violation!("{task} starts after the update to {completed}"));
@@ -44,14 +44,14 @@ impl Releases {
         }
         for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
             if has_completed_update(change, old, new) {
-                self.allowed.insert(new.id.clone(), vec![release(task_spec(new))]);
+                self.allowed.insert(new.id.clone(), vec![revision(task_spec(new))]);
             }
         }
         Ok(())
     }
 }
 
-/// An update that ignores failures, or whose nodes are all down, also completes without a release
+/// An update that ignores failures, or whose nodes are all down, also completes without a revision
 /// that works. That does not count.
 fn has_completed_update(change: &Change, old: &Service, new: &Service) -> bool {
     let runs = |task: &Task| {
@@ -66,8 +66,8 @@ fn has_completed_update(change: &Change, old: &Service, new: &Service) -> bool {
         && change.new.all::<Task>().any(|task| runs(task))
 }
 
-fn release(spec: Option<&TaskSpec>) -> Release {
-    let Some(container) = container(spec) else { return Release::default() };
+fn revision(spec: Option<&TaskSpec>) -> Revision {
+    let Some(container) = container(spec) else { return Revision::default() };
     let secrets = container.secrets.iter().map(|secret| secret.secret_id.clone());
     (container.image.clone(), secrets.collect())
 }

@@ -1,4 +1,4 @@
-//! Which release a service has after stops, partial deployments and restarts of its dependencies.
+//! Which revision a service has after stops, partial deployments and restarts of its dependencies.
 
 use skep_deployer::{content::name, history::History, references::container};
 use skep_objects::{
@@ -28,7 +28,7 @@ fn only(wanted: Wanted) -> DeploymentRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_after_a_failed_update_keeps_the_release_that_ran() {
+async fn a_stop_after_a_failed_update_keeps_the_revision_that_ran() {
     let world = World::new().await;
     world.succeed(&shop([service("a", "app:1")])).await;
     assert_ne!(world.deploy(&shop([service("a", CRASHES)])).await.error, "");
@@ -49,7 +49,7 @@ async fn a_stop_reverts_nothing_during_an_update_that_changes_only_a_port() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_starts_the_release_before_a_stopped_one_and_leaves_others_stopped() {
+async fn a_rollback_starts_the_revision_before_a_stopped_one_and_leaves_others_stopped() {
     let world = World::new().await;
     for image in ["app:1", "app:2"] {
         world.succeed(&shop([service("a", image), service("b", "other:1")])).await;
@@ -61,7 +61,7 @@ async fn a_rollback_starts_the_release_before_a_stopped_one_and_leaves_others_st
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_does_not_deploy_the_failed_release_of_a_service_that_was_left_alone() {
+async fn a_rollback_does_not_deploy_the_failed_revision_of_a_service_that_was_left_alone() {
     let world = World::new().await;
     world.succeed(&shop([service("a", "app:1"), service("b", "other:1")])).await;
     assert_ne!(world.deploy(&only(service("a", CRASHES))).await.error, "");
@@ -89,7 +89,7 @@ async fn a_service_restarts_with_a_dependency_only_if_it_asks_for_that() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_undoes_a_release_that_an_earlier_deployment_has_only_carried_over() {
+async fn a_rollback_undoes_a_revision_that_an_earlier_deployment_has_only_carried_over() {
     let world = World::new().await;
     world.succeed(&shop([service("a", "app:1"), service("b", "other:1")])).await;
     world.update("a", |spec| spec.container_mut().unwrap().image = "app:2".into()).await;
@@ -100,7 +100,7 @@ async fn a_rollback_undoes_a_release_that_an_earlier_deployment_has_only_carried
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_returns_to_a_carried_over_release_that_worked_in_a_failed_deployment() {
+async fn a_rollback_returns_to_a_carried_over_revision_that_worked_in_a_failed_deployment() {
     let world = World::new().await;
     let stack = |a, b| {
         shop([service("a", a), service("b", b).after("a", DependencyCondition::Healthy, false)])
@@ -135,8 +135,8 @@ async fn a_service_is_not_carried_over_with_the_dependencies_of_a_deployment_tha
     world.submit(&only(service("cron", "app:1"))).await;
     let view = world.store.view();
     let history = History::read(&view, "shop").unwrap();
-    let mut releases = history.records[0].content(&view).unwrap().services.iter();
-    assert_eq!(releases.find(|release| name(release.spec.as_ref()) == "web").unwrap().after, []);
+    let mut revisions = history.records[0].content(&view).unwrap().services.iter();
+    assert_eq!(revisions.find(|revision| name(revision.spec.as_ref()) == "web").unwrap().after, []);
 }
 
 #[tokio::test(start_paused = true)]

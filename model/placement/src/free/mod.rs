@@ -26,9 +26,9 @@ use crate::{
 
 mod group;
 
-/// Why slots were not released.
+/// Why slots were not freed.
 #[derive(Debug, thiserror::Error)]
-pub enum ReleaseError {
+pub enum FreeError {
     /// The state of the slots does not allow it.
     #[error("{0}")]
     Refused(String),
@@ -37,30 +37,30 @@ pub enum ReleaseError {
     Record(#[from] RecordError),
 }
 
-impl From<ReadError> for ReleaseError {
-    fn from(error: ReadError) -> ReleaseError {
-        ReleaseError::Record(error.into())
+impl From<ReadError> for FreeError {
+    fn from(error: ReadError) -> FreeError {
+        FreeError::Record(error.into())
     }
 }
 
-impl From<StoreError> for ReleaseError {
-    fn from(error: StoreError) -> ReleaseError {
-        ReleaseError::Record(error.into())
+impl From<StoreError> for FreeError {
+    fn from(error: StoreError) -> FreeError {
+        FreeError::Record(error.into())
     }
 }
 
-/// Releases slots of the service with this name, or moves them `to` another node. Without a slot it
+/// Frees slots of the service with this name, or moves them `to` another node. Without a slot it
 /// takes those whose tasks wait, or all of a service without tasks. Returns their former records.
-/// A data group is released as a whole.
-pub fn release(
+/// A data group is freed as a whole.
+pub fn free_slots(
     tx: &mut Tx,
     name: &str,
     slot: Option<u64>,
     to: Option<NodeId>,
-) -> Result<Vec<StickySlot>, ReleaseError> {
+) -> Result<Vec<StickySlot>, FreeError> {
     let stored = tx.find_one::<Service>(By::Name(name.to_owned())).cloned();
     if let Some(members) = stored.as_ref().and_then(|service| Members::of_service(tx, service)) {
-        return group::release(tx, &members, name, to);
+        return group::free_slots(tx, &members, name, to);
     }
     let service = stored.and_then(|service| service.id.parse().ok());
     let tasks = service.into_iter().flat_map(|id| tx.find::<Task>(By::Service(id)));
@@ -74,9 +74,9 @@ pub fn release(
             sticky_slots::set(tx, name, slot, None)?;
         }
     }
-    let released = choose(tx, name, slot, &tasks)?;
-    let unpinned = release_pins(tx, name, &released, to)?;
-    for record in &released {
+    let freed = choose(tx, name, slot, &tasks)?;
+    let unpinned = free_pins(tx, name, &freed, to)?;
+    for record in &freed {
         if service.is_none() && to.is_none() {
             sticky_slots::remove(tx, name, record.slot)?
         } else {
@@ -95,16 +95,16 @@ pub fn release(
         }
     }
     update_waiting_tasks(tx, &unpinned)?;
-    Ok(released)
+    Ok(freed)
 }
 
-/// Removes or moves the pins of released slots, and returns the names of their volumes.
-fn release_pins(
+/// Removes or moves the pins of freed slots, and returns the names of their volumes.
+fn free_pins(
     tx: &mut Tx,
     name: &str,
-    released: &[StickySlot],
+    freed: &[StickySlot],
     to: Option<NodeId>,
-) -> Result<Vec<String>, ReleaseError> {
+) -> Result<Vec<String>, FreeError> {
     let spec =
         tx.find_one::<Service>(By::Name(name.to_owned())).and_then(|service| service.spec.clone());
     let is_own = |pin: &VolumePin| pin.service_name.eq_ignore_ascii_case(name);
@@ -117,9 +117,9 @@ fn release_pins(
     };
     // `relocate` fails if a slot that mounts the volume is unreadable.
     let mut kept: Vec<StickySlot> = list_readable(tx, &[&name.to_lowercase()]).collect();
-    kept.retain(|record| !released.contains(record));
+    kept.retain(|record| !freed.contains(record));
     let mut found: Vec<VolumePin> = pins::readable(tx).collect();
-    found.retain(|pin| released.iter().any(|record| uses(record, pin)));
+    found.retain(|pin| freed.iter().any(|record| uses(record, pin)));
     for pin in &found {
         check_pin(tx, pin, name, |service| service.eq_ignore_ascii_case(name))?;
         if !kept.iter().any(|record| uses(record, pin)) {
@@ -129,26 +129,26 @@ fn release_pins(
     Ok(found.into_iter().map(|pin| pin.name).collect())
 }
 
-/// A release of `name` may change a pin that only the released services need.
+/// Freeing the slots of `name` may change a pin that only the freed services need.
 fn check_pin(
     tables: &Tables,
     pin: &VolumePin,
     name: &str,
-    is_released: impl Fn(&str) -> bool,
-) -> Result<(), ReleaseError> {
+    is_freed: impl Fn(&str) -> bool,
+) -> Result<(), FreeError> {
     let volume = &pin.name;
     let is_other_user = |task: &Arc<Task>| {
         is_alive(task)
             && task.job_iteration.is_none()
             && label::required_node(task).is_some_and(|node| node.as_str() == pin.node_id)
-            && !is_released(service_name(task))
+            && !is_freed(service_name(task))
             && of_task(task).iter().any(|mounted| mounted.name == *volume)
     };
-    if !(is_released(&pin.service_name) || pins::has_removed_owner(tables, pin))
+    if !(is_freed(&pin.service_name) || pins::has_removed_owner(tables, pin))
         || tables.all::<Task>().any(is_other_user)
         || volumes::active_operation(tables, volume).is_some()
     {
-        return Err(ReleaseError::Refused(format!(
+        return Err(FreeError::Refused(format!(
             "volume {volume} was pinned by hand, or not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
         )));
     }
@@ -160,8 +160,8 @@ fn choose(
     name: &str,
     slot: Option<u64>,
     alive: &[Arc<Task>],
-) -> Result<Vec<StickySlot>, ReleaseError> {
-    let refused = |why: String| Err(ReleaseError::Refused(why));
+) -> Result<Vec<StickySlot>, FreeError> {
+    let refused = |why: String| Err(FreeError::Refused(why));
     let mut chosen = match slot {
         Some(slot) => Vec::from_iter(sticky_slots::get(tables, name, slot)?),
         None => sticky_slots::list(tables, name)?,
@@ -171,7 +171,7 @@ fn choose(
         return refused(format!("{name}{slot} is not kept on any node"));
     }
 
-    // If no slot was named and the service has tasks, release only the slots that wait for their
+    // If no slot was named and the service has tasks, free only the slots that wait for their
     // node.
     let waits = |record: &StickySlot| {
         alive.iter().any(|task| task.slot == record.slot && waits_for_node(task))

@@ -1,8 +1,8 @@
-//! The releases that a rollback returns to.
+//! The revisions that a rollback returns to.
 
 use skep_proto::skep::{Deployment, StackContent, StackService};
 
-use super::{Releases, are_same, files, images, is_same, set_replicas, shows_that_it_works};
+use super::{Revisions, are_same, files, images, is_same, set_replicas, shows_that_it_works};
 use crate::{
     Refused, Swarm,
     content::name,
@@ -11,7 +11,7 @@ use crate::{
     steps::is_step,
 };
 
-impl<'h> Releases<'h> {
+impl<'h> Revisions<'h> {
     /// Chooses the deployment that an undo returns to.
     pub fn undo_target(&self) -> Option<&'h Record> {
         let last_good = self.good().next()?;
@@ -47,16 +47,16 @@ impl<'h> Releases<'h> {
             .chain(updates.into_iter().filter(move |update| update.deployment.number < oldest))
     }
 
-    /// Returns the first of those that has other releases than `record`, and is older than the
+    /// Returns the first of those that has other revisions than `record`, and is older than the
     /// deployment that `record` has returned to. So repeated undos go further back.
     fn good_before(&self, record: &Record) -> Option<&'h Record> {
-        let releases = good_releases(record.content(self.tables)?);
-        let (mut number, is_found) = self.first_with_releases_of(&record.deployment);
+        let revisions = good_revisions(record.content(self.tables)?);
+        let (mut number, is_found) = self.first_with_revisions_of(&record.deployment);
         let differs = |other: &Record, content: &StackContent| {
-            let earlier = good_releases(content);
+            let earlier = good_revisions(content);
             let is_found = is_found || other.deployment.origin == FOUND_ORIGIN;
-            // A record of changes by hand is no release of its own, if only the replicas differ.
-            !(are_same(&earlier, &releases) || is_found && have_same_tasks(&earlier, &releases))
+            // A record of changes by hand is no revision of its own, if only the replicas differ.
+            !(are_same(&earlier, &revisions) || is_found && have_same_tasks(&earlier, &revisions))
         };
         for other in self.good() {
             if other.deployment.number >= number {
@@ -68,21 +68,21 @@ impl<'h> Releases<'h> {
                 return Some(other);
             }
             // A deployment that has changed nothing does not hide the undo before it.
-            number = self.first_with_releases_of(&other.deployment).0;
+            number = self.first_with_revisions_of(&other.deployment).0;
         }
         None
     }
 
     /// Follows undos to the deployment that they have returned to. Returns its number, and whether
     /// it records changes by hand.
-    fn first_with_releases_of(&self, deployment: &Deployment) -> (u64, bool) {
+    fn first_with_revisions_of(&self, deployment: &Deployment) -> (u64, bool) {
         let target =
             rollback_target(deployment).filter(|it| deployment.is_undo && *it < deployment.number);
         let Some(target) = target else {
             return (deployment.number, deployment.origin == FOUND_ORIGIN);
         };
         let record = self.history.records.iter().find(|record| record.deployment.number == target);
-        record.map_or((target, false), |record| self.first_with_releases_of(&record.deployment))
+        record.map_or((target, false), |record| self.first_with_revisions_of(&record.deployment))
     }
 
     /// Turns the content of `target` into that of a rollback to it, and adds to `deployment` what
@@ -95,29 +95,29 @@ impl<'h> Releases<'h> {
         content: &mut StackContent,
     ) -> Result<Vec<String>, Refused> {
         let mut warnings = Vec::new();
-        for (index, release) in (0..).zip(&mut content.services) {
-            let live = swarm.service(name(release.spec.as_ref()));
+        for (index, revision) in (0..).zip(&mut content.services) {
+            let live = swarm.service(name(revision.spec.as_ref()));
             let current = live.map(|live| self.of_service(live));
 
-            // Return to the last good release, unless the target's own release has recovered since.
+            // Return to the last good revision, unless the target's own revision has recovered since.
             let has_recovered = live.zip(current.as_ref()).is_some_and(|(live, current)| {
-                release.last_good.is_some()
-                    && is_same(release, current)
+                revision.last_good.is_some()
+                    && is_same(revision, current)
                     && shows_that_it_works(swarm, live)
-                    && !self.was_deployed_after(target, release)
+                    && !self.was_deployed_after(target, revision)
             });
-            if let Some(good) = release.last_good.take()
+            if let Some(good) = revision.last_good.take()
                 && !has_recovered
             {
-                *release = *good;
+                *revision = *good;
             }
 
             // An undo keeps the current image of a service whose deployed image is the same.
             let same =
-                current.filter(|current| images::deployed(current) == images::deployed(release));
+                current.filter(|current| images::deployed(current) == images::deployed(revision));
             if let Some(current) = same.filter(|_| deployment.is_undo) {
                 deployment.kept_images.push(index);
-                warnings.extend(images::kept_update(&current, release, target.number));
+                warnings.extend(images::kept_update(&current, revision, target.number));
             }
         }
 
@@ -125,35 +125,36 @@ impl<'h> Releases<'h> {
         Ok(warnings)
     }
 
-    /// Whether a user has deployed the service of this release after `target`.
-    fn was_deployed_after(&self, target: &Deployment, release: &StackService) -> bool {
-        self.recorded(name(release.spec.as_ref())).iter().any(|recorded| {
+    /// Whether a user has deployed the service of this revision after `target`.
+    fn was_deployed_after(&self, target: &Deployment, revision: &StackService) -> bool {
+        self.recorded(name(revision.spec.as_ref())).iter().any(|recorded| {
             let Deployment { number, origin, .. } = recorded.deployment;
             *number > target.number && origin != IMAGE_ORIGIN && !recorded.is_left
         })
     }
 }
 
-fn good_releases(content: &StackContent) -> Vec<StackService> {
+fn good_revisions(content: &StackContent) -> Vec<StackService> {
     content
         .services
         .iter()
-        .map(|release| release.last_good.as_deref().unwrap_or(release).clone())
+        .map(|revision| revision.last_good.as_deref().unwrap_or(revision).clone())
         .collect()
 }
 
-/// Whether the releases differ at most by what users change in an emergency: the number of
+/// Whether the revisions differ at most by what users change in an emergency: the number of
 /// replicas, and labels such as the one that suspends a schedule.
-fn have_same_tasks(releases: &[StackService], others: &[StackService]) -> bool {
-    fn of_tasks(release: &StackService) -> StackService {
-        let mut release = release.clone();
-        if let Some(spec) = release.spec.as_mut().filter(|spec| !is_step(spec)) {
+fn have_same_tasks(revisions: &[StackService], others: &[StackService]) -> bool {
+    fn of_tasks(revision: &StackService) -> StackService {
+        let mut revision = revision.clone();
+        if let Some(spec) = revision.spec.as_mut().filter(|spec| !is_step(spec)) {
             set_replicas(spec, 0);
             spec.annotations.get_or_insert_default().labels.clear();
         }
-        release.last_good = release.last_good.map(|good| Box::new(of_tasks(&good)));
-        release
+        revision.last_good = revision.last_good.map(|good| Box::new(of_tasks(&good)));
+        revision
     }
-    let [releases, others] = [releases, others].map(|all| Vec::from_iter(all.iter().map(of_tasks)));
-    are_same(&releases, &others)
+    let [revisions, others] =
+        [revisions, others].map(|all| Vec::from_iter(all.iter().map(of_tasks)));
+    are_same(&revisions, &others)
 }

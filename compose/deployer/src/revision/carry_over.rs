@@ -1,4 +1,4 @@
-//! The services that a deployment leaves alone. Its content has their releases too, so that each
+//! The services that a deployment leaves alone. Its content has their revisions too, so that each
 //! deployment describes the whole stack.
 
 use std::collections::HashSet;
@@ -9,7 +9,7 @@ use skep_proto::{
     swarmkit::Service,
 };
 
-use super::{Recorded, Releases, is_same, is_stopped};
+use super::{Recorded, Revisions, is_same, is_stopped};
 use crate::{
     Swarm,
     compare::is_working,
@@ -18,8 +18,8 @@ use crate::{
     swarm::{lasting_services, name_of},
 };
 
-impl Releases<'_> {
-    /// Appends the releases of the stack's other services to the content, with their steps, and
+impl Revisions<'_> {
+    /// Appends the revisions of the stack's other services to the content, with their steps, and
     /// lists them as left. The content must have only those that the deployment applies.
     pub fn carry_over(
         &self,
@@ -31,28 +31,28 @@ impl Releases<'_> {
         let names: HashSet<String> = content
             .services
             .iter()
-            .map(|release| name(release.spec.as_ref()).to_lowercase())
+            .map(|revision| name(revision.spec.as_ref()).to_lowercase())
             .collect();
         for service in lasting_services(self.tables, self.stack) {
             if deployment.prune || names.contains(&name_of(&**service).to_lowercase()) {
                 continue;
             }
-            let mut release = self.of_service(service);
-            release.last_good = self.last_good(swarm, service, &release).map(Box::new);
-            let mut steps = self.steps_of(&release);
+            let mut revision = self.of_service(service);
+            revision.last_good = self.last_good(swarm, service, &revision).map(Box::new);
+            let mut steps = self.steps_of(&revision);
             steps.retain(|step| !names.contains(&name(step.spec.as_ref()).to_lowercase()));
-            content.services.push(release);
+            content.services.push(revision);
             content.services.extend(steps);
         }
         // The dependencies of two files may contradict each other. Those of the new one count.
         if start_order(&content.services).is_err() {
-            content.services[applied..].iter_mut().for_each(|release| release.after.clear());
+            content.services[applied..].iter_mut().for_each(|revision| revision.after.clear());
         }
         deployment.left = (applied as u32..content.services.len() as u32).collect();
     }
 
-    /// Returns the last release that worked, as a rollback target. Returns `None` if that is the
-    /// `current` release, or if the service shows that `current` works.
+    /// Returns the last revision that worked, as a rollback target. Returns `None` if that is the
+    /// `current` revision, or if the service shows that `current` works.
     fn last_good(
         &self,
         swarm: Swarm<'_>,
@@ -63,16 +63,16 @@ impl Releases<'_> {
             return None;
         }
         let mut recorded = self.recorded(name_of(service)).iter();
-        let newest = recorded.find(|recorded| recorded.deployment.has_worked)?.release;
+        let newest = recorded.find(|recorded| recorded.deployment.has_worked)?.revision;
         let good = newest.last_good.as_deref().unwrap_or(newest);
         if is_same(good, current) { None } else { Some(good.clone()) }
     }
 
-    /// Returns the `pre_start` steps that have run for a release, or else the last ones that
+    /// Returns the `pre_start` steps that have run for a revision, or else the last ones that
     /// worked.
-    pub fn steps_of(&self, release: &StackService) -> Vec<StackService> {
-        let service = name(release.spec.as_ref());
-        let done = release.spec.as_ref().and_then(|spec| labels::text(spec, PRE_START_DONE));
+    pub fn steps_of(&self, revision: &StackService) -> Vec<StackService> {
+        let service = name(revision.spec.as_ref());
+        let done = revision.spec.as_ref().and_then(|spec| labels::text(spec, PRE_START_DONE));
         let Some(done) = done else { return Vec::new() };
         let mut of_last_good = Vec::new();
         for Recorded { deployment, content, .. } in self.recorded(service) {
@@ -88,7 +88,7 @@ impl Releases<'_> {
     }
 }
 
-/// A stopped service has converged, but that says nothing about its release.
+/// A stopped service has converged, but that says nothing about its revision.
 pub(crate) fn shows_that_it_works(swarm: Swarm<'_>, service: &Service) -> bool {
     !is_stopped(service) && is_working(swarm, service)
 }

@@ -9,6 +9,9 @@ use tonic::{Code, Status, metadata::MetadataValue};
 /// The metadata key of the reason.
 const KEY: &str = "skep-reason";
 
+/// What each error with [`Reason::OutcomeUnknown`] says of its call. The manual explains the words.
+pub const MAY_HAVE_HAPPENED: &str = "may or may not have been carried out";
+
 /// Why a call has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {

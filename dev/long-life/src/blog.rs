@@ -8,24 +8,24 @@ use serde_json::json;
 use crate::workload::{IMAGE, Service, WEB_SERVER, reporting_shell};
 
 pub const SITE: &str = "blog.example.org";
-/// A second host name of the blog, which only [`BlogRelease::WrongPort`] has.
+/// A second host name of the blog, which only [`BlogRevision::WrongPort`] has.
 pub const SECOND_SITE: &str = "admin.example.org";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum BlogRelease {
+pub enum BlogRevision {
     Good,
-    /// A release that exits after a second, and keeps the secret of the previous release.
+    /// A revision that exits after a second, and keeps the secret of the previous revision.
     Crashing,
-    /// A release that works, but has a second host name with a wrong port.
+    /// A revision that works, but has a second host name with a wrong port.
     WrongPort,
 }
 
-impl BlogRelease {
+impl BlogRevision {
     pub fn name(self) -> &'static str {
         match self {
-            BlogRelease::Good => "good",
-            BlogRelease::Crashing => "crashing",
-            BlogRelease::WrongPort => "second name with a wrong port",
+            BlogRevision::Good => "good",
+            BlogRevision::Crashing => "crashing",
+            BlogRevision::WrongPort => "second name with a wrong port",
         }
     }
 }
@@ -34,15 +34,15 @@ impl BlogRelease {
 pub fn write(
     folder: &Path,
     number: u64,
-    release: BlogRelease,
+    revision: BlogRevision,
     observer_url: &str,
 ) -> io::Result<()> {
-    let script = if release == BlogRelease::Crashing { "sleep 1; exit 1" } else { WEB_SERVER };
-    let names = match release {
-        BlogRelease::WrongPort => format!("{SITE}:8080,{SECOND_SITE}:9090"),
-        BlogRelease::Good | BlogRelease::Crashing => format!("{SITE}:8080"),
+    let script = if revision == BlogRevision::Crashing { "sleep 1; exit 1" } else { WEB_SERVER };
+    let names = match revision {
+        BlogRevision::WrongPort => format!("{SITE}:8080,{SECOND_SITE}:9090"),
+        BlogRevision::Good | BlogRevision::Crashing => format!("{SITE}:8080"),
     };
-    let version = "$(cat /release)/$(cat /run/secrets/key)";
+    let version = "$(cat /revision)/$(cat /run/secrets/key)";
     let web = json!({
         "build": ".",
         "command": reporting_shell(Service::Blog, version, script, observer_url),
@@ -60,9 +60,9 @@ pub fn write(
     });
     fs::create_dir_all(folder)?;
     fs::write(folder.join("compose.yaml"), project.to_string())?;
-    fs::write(folder.join("Dockerfile"), format!("FROM {IMAGE}\nCOPY release /\n"))?;
-    fs::write(folder.join("release"), number.to_string())?;
-    if release != BlogRelease::Crashing {
+    fs::write(folder.join("Dockerfile"), format!("FROM {IMAGE}\nCOPY revision /\n"))?;
+    fs::write(folder.join("revision"), number.to_string())?;
+    if revision != BlogRevision::Crashing {
         fs::write(folder.join("key"), number.to_string())?;
     }
     Ok(())

@@ -16,7 +16,7 @@ const ALWAYS_COUNTED: [&str; 7] = [
     "rounds",
     "rows acknowledged",
     "requests",
-    "starts whose release was checked",
+    "starts whose revision was checked",
     "outages over two minutes",
     "messages",
     "heartbeats",

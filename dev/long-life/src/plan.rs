@@ -5,8 +5,8 @@ use std::{collections::VecDeque, time::Duration};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
-    blog::BlogRelease,
-    workload::{Order, Release, Service},
+    blog::BlogRevision,
+    workload::{Order, Revision, Service},
 };
 
 const SHORT_FAULT_SECONDS: std::ops::RangeInclusive<u64> = 10..=60;
@@ -20,9 +20,9 @@ const DOCKER_COMMANDS: usize = 50;
 /// One or more rounds that belong together.
 #[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
 pub enum Scenario {
-    /// A release of the blog with a new secret, and then one that crashes
-    Releases,
-    /// Two releases of the blog, and a rollback
+    /// A revision of the blog with a new secret, and then one that crashes
+    Revisions,
+    /// Two revisions of the blog, and a rollback
     Rollback,
     /// A name with a wrong port is left, and then the whole blog goes down
     HiddenOutage,
@@ -61,9 +61,9 @@ pub struct DockerCommand {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Operation {
     /// Deploys the shop with `skep stack deploy`.
-    Deploy(Release, Order),
+    Deploy(Revision, Order),
     /// Builds and deploys the blog with `skep up`.
-    Up(BlogRelease),
+    Up(BlogRevision),
     /// Returns the blog to its previous deployment.
     Rollback,
     Prune(usize),
@@ -114,10 +114,10 @@ pub struct Plan {
 impl Operation {
     pub fn name(self) -> String {
         match self {
-            Operation::Deploy(release, order) => {
-                format!("deployment, {}, {}", release.name(), order.name())
+            Operation::Deploy(revision, order) => {
+                format!("deployment, {}, {}", revision.name(), order.name())
             }
-            Operation::Up(release) => format!("skep up with a build, {}", release.name()),
+            Operation::Up(revision) => format!("skep up with a build, {}", revision.name()),
             Operation::Rollback => "rollback".to_owned(),
             Operation::Prune(_) => "prune of Docker".to_owned(),
             Operation::Move(_) => "volume move".to_owned(),
@@ -131,8 +131,8 @@ impl Operation {
     pub fn keeps_all_tasks(self) -> bool {
         matches!(
             self,
-            Operation::Deploy(Release::Good, _)
-                | Operation::Up(BlogRelease::Good)
+            Operation::Deploy(Revision::Good, _)
+                | Operation::Up(BlogRevision::Good)
                 | Operation::Move(_)
                 | Operation::Backup
         )
@@ -147,10 +147,10 @@ impl Operation {
         }
     }
 
-    pub fn has_bad_release(self) -> bool {
+    pub fn has_bad_revision(self) -> bool {
         match self {
-            Operation::Deploy(release, _) => release != Release::Good,
-            _ => self == Operation::Up(BlogRelease::Crashing),
+            Operation::Deploy(revision, _) => revision != Revision::Good,
+            _ => self == Operation::Up(BlogRevision::Crashing),
         }
     }
 }
@@ -189,22 +189,22 @@ impl Plan {
 
     fn queue_random(&mut self) {
         let order = if self.rng.random() { Order::StartFirst } else { Order::StopFirst };
-        let deploy = |release| Operation::Deploy(release, order);
+        let deploy = |revision| Operation::Deploy(revision, order);
         // A single machine has no target for a move or a drain.
         let operation = match self.rng.random_range(0..if self.machines == 1 { 30 } else { 40 }) {
             0..2 => return self.queue_scenario(Scenario::Containers),
-            2..5 => deploy(Release::Good),
-            5..8 => deploy(Release::Crashing),
-            8..11 => deploy(Release::MissingImage),
+            2..5 => deploy(Revision::Good),
+            5..8 => deploy(Revision::Crashing),
+            8..11 => deploy(Revision::MissingImage),
             11 => {
                 // Without a task that serves, a fault would show nothing.
-                self.queued.push_back(Round::Operate(deploy(Release::NotListening), None));
-                deploy(Release::Good)
+                self.queued.push_back(Round::Operate(deploy(Revision::NotListening), None));
+                deploy(Revision::Good)
             }
-            12..15 => Operation::Up(BlogRelease::Good),
+            12..15 => Operation::Up(BlogRevision::Good),
             15..18 => Operation::Prune(self.machine()),
             18..22 => return self.queue_scenario(Scenario::Backup),
-            22..26 => return self.queue_scenario(Scenario::Releases),
+            22..26 => return self.queue_scenario(Scenario::Revisions),
             26 => return self.queue_scenario(Scenario::Rollback),
             27..29 => return self.queue_scenario(Scenario::HiddenOutage),
             29 => return self.queue_scenario(Scenario::Forwarding),
@@ -216,16 +216,16 @@ impl Plan {
     }
 
     fn queue_scenario(&mut self, scenario: Scenario) {
-        let up = |release| Round::Operate(Operation::Up(release), None);
+        let up = |revision| Round::Operate(Operation::Up(revision), None);
         let rounds = match scenario {
-            Scenario::Releases => {
-                vec![up(BlogRelease::Good), self.with_fault(Operation::Up(BlogRelease::Crashing))]
+            Scenario::Revisions => {
+                vec![up(BlogRevision::Good), self.with_fault(Operation::Up(BlogRevision::Crashing))]
             }
             Scenario::Rollback => {
                 let rollback = self.with_fault(Operation::Rollback);
-                vec![up(BlogRelease::Good), up(BlogRelease::Good), rollback]
+                vec![up(BlogRevision::Good), up(BlogRevision::Good), rollback]
             }
-            Scenario::HiddenOutage => vec![up(BlogRelease::WrongPort), Round::BreakBlog],
+            Scenario::HiddenOutage => vec![up(BlogRevision::WrongPort), Round::BreakBlog],
             Scenario::Prune => {
                 let machine = self.machine();
                 let restart = Fault::new(FaultKind::EngineRestart, machine, RESTART_DELAY);
@@ -295,14 +295,14 @@ mod tests {
     /// The short run of the tests has this seed.
     #[test]
     fn a_scenario_is_finished_when_the_time_is_over() {
-        let mut plan = Plan::new(3, 1, &[Scenario::Releases]);
+        let mut plan = Plan::new(3, 1, &[Scenario::Revisions]);
         let rounds = Vec::from_iter(std::iter::from_fn(|| plan.next_round(true)));
         let [Round::Operate(first, None), Round::Operate(second, Some(fault))] = &rounds[..] else {
             panic!("{rounds:?}");
         };
         assert_eq!(
             [*first, *second],
-            [BlogRelease::Good, BlogRelease::Crashing].map(Operation::Up)
+            [BlogRevision::Good, BlogRevision::Crashing].map(Operation::Up)
         );
         assert_eq!(fault.kind, FaultKind::PowerCut);
     }

@@ -21,7 +21,7 @@ pub enum Fact {
     Short(Service),
     /// A request through some proxy has failed.
     RequestsFail(Service),
-    /// The last deployment had a bad release, or has not succeeded.
+    /// The last deployment had a bad revision, or has not succeeded.
     DeploymentFailed(Service),
     /// The blog may have its second name, whose port is wrong.
     WrongPort,
@@ -56,10 +56,10 @@ pub struct Outage {
     pub began_at: SystemTime,
 }
 
-/// The numbers of the rounds that have made a release and its secret.
+/// The numbers of the rounds that have made a revision and its secret.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Version {
-    pub release: u64,
+    pub revision: u64,
     /// `None` for a service without a secret.
     pub secret: Option<u64>,
 }

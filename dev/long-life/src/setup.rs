@@ -13,10 +13,10 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use skep_testkit::{packages, wait::until_blocking};
 
 use crate::{
-    blog::{self, BlogRelease},
+    blog::{self, BlogRevision},
     machine::Machine,
     rules::Names,
-    workload::{self, BACKUP_SCHEDULE, IMAGE, Order, Release, SITE, Service},
+    workload::{self, BACKUP_SCHEDULE, IMAGE, Order, Revision, SITE, Service},
 };
 
 /// The arguments of `skep` that build and deploy the blog.
@@ -83,7 +83,7 @@ impl Files {
     }
 }
 
-/// Boots the machines, makes each a manager, and deploys the first releases.
+/// Boots the machines, makes each a manager, and deploys the first revisions.
 pub fn form_swarm(
     machines: &mut [Machine<'_>],
     files: &Files,
@@ -110,7 +110,7 @@ pub fn form_swarm(
         Ok(())
     })?;
 
-    let shop = workload::shop(0, Release::Good, Order::StopFirst, observer_url);
+    let shop = workload::shop(0, Revision::Good, Order::StopFirst, observer_url);
     fs::write(files.path("shop.yml"), shop.to_string())?;
     let repository = files.path("repository");
     for step in [
@@ -122,7 +122,7 @@ pub fn form_swarm(
         first.skep(&format!("--timeout 2m {step}"))?;
     }
     // The build takes as long as the next steps.
-    blog::write(&files.path("blog"), 0, BlogRelease::Good, observer_url)?;
+    blog::write(&files.path("blog"), 0, BlogRevision::Good, observer_url)?;
     let blog = first.spawn_skep(&format!("--timeout 2m {BLOG_UP} --quiet --wait 5m"))?;
     for step in [
         format!(

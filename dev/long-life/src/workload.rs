@@ -39,9 +39,9 @@ pub enum Service {
     Proxy,
 }
 
-/// A release of the web service.
+/// A revision of the web service.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Release {
+pub enum Revision {
     Good,
     Crashing,
     MissingImage,
@@ -91,13 +91,13 @@ impl Service {
     }
 }
 
-impl Release {
+impl Revision {
     pub fn name(self) -> &'static str {
         match self {
-            Release::Good => "good",
-            Release::Crashing => "crashing",
-            Release::MissingImage => "missing image",
-            Release::NotListening => "not listening",
+            Revision::Good => "good",
+            Revision::Crashing => "crashing",
+            Revision::MissingImage => "missing image",
+            Revision::NotListening => "not listening",
         }
     }
 }
@@ -112,17 +112,17 @@ impl Order {
 }
 
 /// The Compose file. Each run of the job requests `/job` at the observer.
-pub fn shop(number: u64, release: Release, order: Order, observer_url: &str) -> Value {
-    let (image, script) = match release {
-        Release::Good => (IMAGE, WEB_SERVER),
-        Release::Crashing => (IMAGE, "exit 3"),
-        Release::MissingImage => ("127.0.0.1:1/missing:latest", WEB_SERVER),
-        Release::NotListening => (IMAGE, "exec sleep 1000000"),
+pub fn shop(number: u64, revision: Revision, order: Order, observer_url: &str) -> Value {
+    let (image, script) = match revision {
+        Revision::Good => (IMAGE, WEB_SERVER),
+        Revision::Crashing => (IMAGE, "exit 3"),
+        Revision::MissingImage => ("127.0.0.1:1/missing:latest", WEB_SERVER),
+        Revision::NotListening => (IMAGE, "exec sleep 1000000"),
     };
     let web = json!({
         "image": image,
-        "command": reporting_shell(Service::Web, "$RELEASE/none", script, observer_url),
-        "environment": { "RELEASE": number.to_string() },
+        "command": reporting_shell(Service::Web, "$REVISION/none", script, observer_url),
+        "environment": { "REVISION": number.to_string() },
         "stop_signal": "SIGKILL",
         "networks": ["skep-proxy"],
         "deploy": {
@@ -169,7 +169,7 @@ pub fn traefik_mount(program: &Path) -> Value {
 }
 
 /// A command that tells the observer what the container has started with, and then runs `script`.
-/// `version` expands to the numbers of the release and of the secret, with a slash between them.
+/// `version` expands to the numbers of the revision and of the secret, with a slash between them.
 pub fn reporting_shell(service: Service, version: &str, script: &str, observer_url: &str) -> Value {
     let name = service.name();
     shell(&format!(

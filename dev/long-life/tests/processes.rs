@@ -15,7 +15,7 @@ mod slow {
             || skipped(missing_programs("long runs", programs))
     }
 
-    /// A release with a new secret, and a start-first update that pauses. The seed adds a power
+    /// A revision with a new secret, and a start-first update that pauses. The seed adds a power
     /// cut.
     #[test]
     fn a_short_run_has_no_violation() {
@@ -27,7 +27,7 @@ mod slow {
         }
         let mut command = Command::new(env!("CARGO_BIN_EXE_skep-long-life"));
         command.args(["--machines", "1", "--seed", "3", "--duration", "0s"]);
-        command.args(["--begin-with", "releases"]);
+        command.args(["--begin-with", "revisions"]);
         skep_testkit::command::run(&mut command).unwrap_or_else(|error| panic!("{error}"));
     }
 

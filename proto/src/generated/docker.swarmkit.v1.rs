@@ -955,7 +955,7 @@ pub mod issuance_status {
         }
     }
 }
-/// Kept for peers that still set it; every holder of a join token is accepted.
+/// Kept for peers that still set it; every owner of a join token is accepted.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcceptancePolicy {
     #[prost(message, repeated, tag = "1")]

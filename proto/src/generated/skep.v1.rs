@@ -196,6 +196,8 @@ pub struct GetStatusResponse {
     /// Whether the paired engine cannot use IPVS. False if that is unknown.
     #[prost(bool, tag = "20")]
     pub engine_lacks_ipvs: bool,
+    #[prost(enumeration = "ManagerSupport", tag = "21")]
+    pub manager_support: i32,
 }
 /// An advertised IP address that the machine had, and no longer has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -551,6 +553,46 @@ impl GossipPort {
             "GOSSIP_PORT_MANAGER" => Some(Self::Manager),
             "GOSSIP_PORT_ENGINE" => Some(Self::Engine),
             "GOSSIP_PORT_OTHER" => Some(Self::Other),
+            _ => None,
+        }
+    }
+}
+/// Whether the managers of the swarm can do what only Skep does, such as running deployments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ManagerSupport {
+    /// The daemon is no manager. The leader still refuses what the swarm cannot do.
+    Unspecified = 0,
+    /// All managers run Skep.
+    All = 1,
+    /// The leader runs Skep, and a stock manager may be the next one.
+    LeaderOnly = 2,
+    StockLeader = 3,
+    /// The swarm has a stock manager, and no leader.
+    NoLeader = 4,
+}
+impl ManagerSupport {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MANAGER_SUPPORT_UNSPECIFIED",
+            Self::All => "MANAGER_SUPPORT_ALL",
+            Self::LeaderOnly => "MANAGER_SUPPORT_LEADER_ONLY",
+            Self::StockLeader => "MANAGER_SUPPORT_STOCK_LEADER",
+            Self::NoLeader => "MANAGER_SUPPORT_NO_LEADER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MANAGER_SUPPORT_UNSPECIFIED" => Some(Self::Unspecified),
+            "MANAGER_SUPPORT_ALL" => Some(Self::All),
+            "MANAGER_SUPPORT_LEADER_ONLY" => Some(Self::LeaderOnly),
+            "MANAGER_SUPPORT_STOCK_LEADER" => Some(Self::StockLeader),
+            "MANAGER_SUPPORT_NO_LEADER" => Some(Self::NoLeader),
             _ => None,
         }
     }
@@ -2744,10 +2786,10 @@ pub struct VolumeFiles {
         ::prost::alloc::string::String,
         MountedPath,
     >,
-    /// The digest of the release whose files the leader has given it. Empty if a client has changed them since, and the leader
+    /// The digest of the revision whose files the leader has given it. Empty if a client has changed them since, and the leader
     /// then leaves them alone until the next deployment.
     #[prost(bytes = "bytes", tag = "9")]
-    pub release: ::prost::bytes::Bytes,
+    pub revision: ::prost::bytes::Bytes,
     /// The `replaced_at` of its pin when the files were last compared.
     #[prost(uint64, tag = "10")]
     pub replaced_at: u64,
@@ -2763,7 +2805,7 @@ pub struct MountedPath {
     /// As the Compose file has it.
     #[prost(string, tag = "1")]
     pub shown: ::prost::alloc::string::String,
-    /// Data is seeded once. Code follows each release.
+    /// Data is seeded once. Code follows each revision.
     #[prost(bool, tag = "2")]
     pub is_data: bool,
     /// Whether a file in this data becomes code when Git shows a change of it. Not if the user has declared it as data.
@@ -2878,14 +2920,13 @@ pub struct GetProjectResponse {
     /// Whether a node with an engine has no current skepd, and so can get no files.
     #[prost(bool, tag = "6")]
     pub has_plain_workers: bool,
-    /// Whether each possible leader changes the files in volumes as a step of a deployment.
+    /// This and `has_holders` are set if all managers run Skep. Clients of 0.8 read them, and newer ones `manager_support` in the status.
     #[prost(bool, tag = "7")]
     pub changes_files: bool,
     #[prost(message, optional, tag = "8")]
     pub ipvs: ::core::option::Option<IpvsSupport>,
     #[prost(message, optional, tag = "9")]
     pub project_network: ::core::option::Option<ProjectNetwork>,
-    /// Whether each possible leader knows holders, and ports on one address.
     #[prost(bool, tag = "10")]
     pub has_holders: bool,
 }
@@ -7203,7 +7244,7 @@ pub struct ProjectFiles {
     /// What the volumes had of the project's files, for a rollback. Empty if that is too large.
     #[prost(message, repeated, tag = "17")]
     pub volume_files: ::prost::alloc::vec::Vec<VolumeFiles>,
-    /// The keys of the services that do not have the release of these files, because 'skep up SERVICE' has left them out.
+    /// The keys of the services that do not have the revision of these files, because 'skep up SERVICE' has left them out.
     #[prost(string, repeated, tag = "18")]
     pub held_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Those of the project's record, which a rollback to this deployment restores. The leader sets them. Empty if they are too large.
@@ -7319,7 +7360,7 @@ pub struct StackContent {
     #[prost(string, repeated, tag = "4")]
     pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The release of one service. The leader sets the fields from 3 on.
+/// The revision of one service. The leader sets the fields from 3 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StackService {
     #[prost(message, optional, tag = "1")]
@@ -7332,7 +7373,7 @@ pub struct StackService {
     /// The image that a user has deployed, if updates have replaced it since.
     #[prost(string, tag = "4")]
     pub deployed_image: ::prost::alloc::string::String,
-    /// For a service that the deployment leaves alone, and that did not work then: its last release that did.
+    /// For a service that the deployment leaves alone, and that did not work then: its last revision that did.
     #[prost(message, optional, boxed, tag = "5")]
     pub last_good: ::core::option::Option<::prost::alloc::boxed::Box<StackService>>,
 }
@@ -7435,7 +7476,7 @@ pub struct Deployment {
     /// The services that keep the digest which they have when it starts.
     #[prost(uint32, repeated, tag = "42")]
     pub kept_images: ::prost::alloc::vec::Vec<u32>,
-    /// The services that get their release, and stay stopped.
+    /// The services that get their revision, and stay stopped.
     #[prost(uint32, repeated, tag = "43")]
     pub stopped: ::prost::alloc::vec::Vec<u32>,
     /// What it has yet to do with the files in volumes, before it changes any service.
@@ -7562,7 +7603,7 @@ pub struct DeploymentPlan {
     /// Those of `warnings` that say that a service's data gets an older image. A person should confirm them.
     #[prost(string, repeated, tag = "9")]
     pub older_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether each possible leader changes the files in volumes itself. If not, the client calls RestoreFiles before a rollback.
+    /// As in GetProjectResponse.
     #[prost(bool, tag = "10")]
     pub changes_files: bool,
 }
@@ -7992,8 +8033,8 @@ pub mod deployments_client {
                 .unary("/skep.v1.Deployments/CreateOneOff", request.into_request())
                 .await
         }
-        /// Like CreateOneOff, for the release that a file has for its only service. It creates the networks, secrets and configs of that
-        /// release, and changes no service.
+        /// Like CreateOneOff, for the revision that a file has for its only service. It creates the networks, secrets and configs of that
+        /// revision, and changes no service.
         pub async fn create_one_off_of_release(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -8088,8 +8129,8 @@ pub mod deployments_server {
             &self,
             request: tonic::Request<super::CreateOneOffRequest>,
         ) -> Result<tonic::Response<super::CreateOneOffResponse>, tonic::Status>;
-        /// Like CreateOneOff, for the release that a file has for its only service. It creates the networks, secrets and configs of that
-        /// release, and changes no service.
+        /// Like CreateOneOff, for the revision that a file has for its only service. It creates the networks, secrets and configs of that
+        /// revision, and changes no service.
         async fn create_one_off_of_release(
             &self,
             request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
@@ -8205,7 +8246,7 @@ pub struct NetworkUsageRequest {
     pub network_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Whether to say who holds which address.
     #[prost(bool, tag = "2")]
-    pub holders: bool,
+    pub assignees: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NetworkUsageResponse {
@@ -8237,11 +8278,11 @@ pub struct NetworkUsage {
     #[prost(uint64, tag = "8")]
     pub nodes_total: u64,
     /// Who holds which address, by address; only when it was asked for. At most 1000 in one answer, over all networks;
-    /// holders_total says how many there are.
+    /// assignees_total says how many there are.
     #[prost(message, repeated, tag = "9")]
-    pub holders: ::prost::alloc::vec::Vec<AddressHolder>,
+    pub assignees: ::prost::alloc::vec::Vec<AddressAssignee>,
     #[prost(uint64, tag = "10")]
-    pub holders_total: u64,
+    pub assignees_total: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubnetUsage {
@@ -8266,8 +8307,8 @@ pub struct SubnetUsage {
     pub free: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddressHolder {
-    #[prost(enumeration = "AddressHolderKind", tag = "1")]
+pub struct AddressAssignee {
+    #[prost(enumeration = "AddressAssigneeKind", tag = "1")]
     pub kind: i32,
     /// Without the length of the prefix.
     #[prost(string, tag = "2")]
@@ -8341,7 +8382,7 @@ pub struct WaitingNodes {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum AddressHolderKind {
+pub enum AddressAssigneeKind {
     Unspecified = 0,
     /// The subnet's own gateway.
     Gateway = 1,
@@ -8355,32 +8396,32 @@ pub enum AddressHolderKind {
     /// A node's load balancer.
     Node = 6,
 }
-impl AddressHolderKind {
+impl AddressAssigneeKind {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "ADDRESS_HOLDER_KIND_UNSPECIFIED",
-            Self::Gateway => "ADDRESS_HOLDER_KIND_GATEWAY",
-            Self::Reserved => "ADDRESS_HOLDER_KIND_RESERVED",
-            Self::Service => "ADDRESS_HOLDER_KIND_SERVICE",
-            Self::Task => "ADDRESS_HOLDER_KIND_TASK",
-            Self::Container => "ADDRESS_HOLDER_KIND_CONTAINER",
-            Self::Node => "ADDRESS_HOLDER_KIND_NODE",
+            Self::Unspecified => "ADDRESS_ASSIGNEE_KIND_UNSPECIFIED",
+            Self::Gateway => "ADDRESS_ASSIGNEE_KIND_GATEWAY",
+            Self::Reserved => "ADDRESS_ASSIGNEE_KIND_RESERVED",
+            Self::Service => "ADDRESS_ASSIGNEE_KIND_SERVICE",
+            Self::Task => "ADDRESS_ASSIGNEE_KIND_TASK",
+            Self::Container => "ADDRESS_ASSIGNEE_KIND_CONTAINER",
+            Self::Node => "ADDRESS_ASSIGNEE_KIND_NODE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "ADDRESS_HOLDER_KIND_UNSPECIFIED" => Some(Self::Unspecified),
-            "ADDRESS_HOLDER_KIND_GATEWAY" => Some(Self::Gateway),
-            "ADDRESS_HOLDER_KIND_RESERVED" => Some(Self::Reserved),
-            "ADDRESS_HOLDER_KIND_SERVICE" => Some(Self::Service),
-            "ADDRESS_HOLDER_KIND_TASK" => Some(Self::Task),
-            "ADDRESS_HOLDER_KIND_CONTAINER" => Some(Self::Container),
-            "ADDRESS_HOLDER_KIND_NODE" => Some(Self::Node),
+            "ADDRESS_ASSIGNEE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "ADDRESS_ASSIGNEE_KIND_GATEWAY" => Some(Self::Gateway),
+            "ADDRESS_ASSIGNEE_KIND_RESERVED" => Some(Self::Reserved),
+            "ADDRESS_ASSIGNEE_KIND_SERVICE" => Some(Self::Service),
+            "ADDRESS_ASSIGNEE_KIND_TASK" => Some(Self::Task),
+            "ADDRESS_ASSIGNEE_KIND_CONTAINER" => Some(Self::Container),
+            "ADDRESS_ASSIGNEE_KIND_NODE" => Some(Self::Node),
             _ => None,
         }
     }
@@ -10015,14 +10056,14 @@ pub struct BackupRepository {
     pub settings: ::core::option::Option<RepositorySettings>,
     /// Not set if an older version has written the record. Any node may have had the keys then.
     #[prost(message, optional, tag = "5")]
-    pub key_holders: ::core::option::Option<KeyHolders>,
+    pub key_recipients: ::core::option::Option<KeyRecipients>,
     /// The workers for which this swarm has initialized a repository below this one.
     #[prost(string, repeated, tag = "6")]
     pub worker_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The nodes that have had the keys of the repository.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyHolders {
+pub struct KeyRecipients {
     #[prost(string, repeated, tag = "1")]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -10565,7 +10606,7 @@ pub struct RepositorySummary {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Not set if any node may have had the keys.
     #[prost(message, optional, tag = "8")]
-    pub key_holders: ::core::option::Option<KeyHolders>,
+    pub key_recipients: ::core::option::Option<KeyRecipients>,
     /// Only if the request asks for it.
     #[prost(message, repeated, tag = "9")]
     pub local_data: ::prost::alloc::vec::Vec<LocalData>,
@@ -11857,7 +11898,7 @@ pub struct SwarmImage {
     pub kept_until: i64,
     /// The node IDs of the managers that had all of its blobs at the leader's last check. Empty if it is lost.
     #[prost(string, repeated, tag = "13")]
-    pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub keepers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The password for pulling it. Tasks get it with their assignment.
     #[prost(string, tag = "14")]
     pub token: ::prost::alloc::string::String,
@@ -13272,7 +13313,7 @@ pub struct StickySlot {
     pub service_name: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub slot: u64,
-    /// Empty after a release, until the slot has a node again.
+    /// Empty when it was freed, until the slot has a node again.
     #[prost(string, tag = "3")]
     pub node_id: ::prost::alloc::string::String,
     /// To name a node that was removed.

@@ -1,4 +1,4 @@
-//! The services that `skep up SERVICE` has left out. Each keeps its own release.
+//! The services that `skep up SERVICE` has left out. Each keeps its own revision.
 //!
 //! The kept files are those of the newest deployment, and may have changes for such a service that
 //! nobody has deployed. The service is then *held*: an edit leaves it out too. Any other one gets
@@ -15,8 +15,8 @@ use crate::{
 };
 
 impl ComposeProject {
-    /// Completes the `files` that this deployment keeps with those of `earlier` ones, and releases
-    /// the services for which they are all the same. A service may have the release of any
+    /// Completes the `files` that this deployment keeps with those of `earlier` ones, and frees
+    /// the services for which they are all the same. A service may have the revision of any
     /// deployment since the last that has worked, so `earlier` must have these, the newest first.
     /// `stored` has the stack's variables.
     pub fn revision_unchanged(

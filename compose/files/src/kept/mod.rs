@@ -2,7 +2,7 @@
 //! without the project's folder.
 //!
 //! `trace` notes what a project reads, `values` collects what it has used, and `edit` loads the
-//! kept files. `held` keeps the releases of services that a deployment has left out.
+//! kept files. `held` keeps the revisions of services that a deployment has left out.
 //!
 //! A Compose file cannot hold the content of a secret, so its text is kept whole.
 

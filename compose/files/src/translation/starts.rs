@@ -12,7 +12,7 @@ use skep_proto::swarmkit::{ContainerSpec, HealthConfig};
 use super::{Context, draft::Draft, report::Report};
 use crate::Objects;
 
-/// Enough for most migrations. A release that never gets healthy is given up after this time.
+/// Enough for most migrations. A revision that never gets healthy is given up after this time.
 pub const START_PERIOD: Duration = Duration::from_secs(10 * 60);
 /// The engine's default interval between health checks during the start period.
 const START_INTERVAL: Duration = Duration::from_secs(5);

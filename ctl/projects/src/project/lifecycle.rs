@@ -220,7 +220,7 @@ impl Options {
         let Some(reply) = self.wait.start().retry(call).await? else { return Ok(None) };
         if reply.has_reverted {
             eprintln!(
-                "Note: the last update of {name} has not succeeded, so 'skep start' runs the release before it"
+                "Note: the last update of {name} has not succeeded, so 'skep start' runs the revision before it"
             );
         }
         resolve(connection, &service.id).await.map(Some)
@@ -332,10 +332,10 @@ fn add_dependents(chosen: &mut Vec<Service>, mut others: Vec<Service>, deployed:
     let mut next = 0;
     while let Some(restarted) = chosen.get(next).map(|service| service.name().to_owned()) {
         chosen.extend(others.extract_if(.., |other| {
-            let release =
-                deployed.iter().filter(|release| name(release.spec.as_ref()) == other.name());
-            release
-                .flat_map(|release| &release.after)
+            let revision =
+                deployed.iter().filter(|revision| name(revision.spec.as_ref()) == other.name());
+            revision
+                .flat_map(|revision| &revision.after)
                 .any(|after| after.restart && after.service == restarted)
         }));
         next += 1;

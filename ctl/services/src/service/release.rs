@@ -12,7 +12,7 @@ use skep_proto::{skep::ReleaseSlotsRequest, swarmkit::Service};
 
 /// Let sticky slots start on another node, without their data
 ///
-/// Without a slot it releases those whose tasks wait for their node, or all of a service that has
+/// Without a slot it frees those whose tasks wait for their node, or all of a service that has
 /// no tasks or was removed. No volume is deleted.
 #[derive(Debug, clap::Args)]
 #[command(

@@ -36,7 +36,7 @@ pub async fn print(connection: &Connection, service: &Service) {
     {
         let name = service.name();
         eprintln!(
-            "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service release --to NODE {name}.1'"
+            "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service revision --to NODE {name}.1'"
         );
     }
 
@@ -104,12 +104,12 @@ async fn print_missing_repository(connection: &Connection, service: &Service) {
     }
 }
 
-/// Warns that scaling tries a release again that has failed. Call it before the change.
+/// Warns that scaling tries a revision again that has failed. Call it before the change.
 pub fn print_resumed_update(service: &Service) {
     if UpdatePhase::of(service) == UpdatePhase::Failed {
         let name = service.name();
         eprintln!(
-            "Warning: scaling resumes the paused update of {name}, and tries its failed release \
+            "Warning: scaling resumes the paused update of {name}, and tries its failed revision \
              again; to give that up, run 'skep service rollback {name}'"
         );
     }
@@ -120,7 +120,7 @@ pub fn print_second_rollback(service: &Service) {
     if UpdatePhase::of(service).is_rollback() && service.previous_spec.is_some() {
         let name = service.name();
         eprintln!(
-            "Warning: this returns {name} to the release that the last rollback has left, which \
+            "Warning: this returns {name} to the revision that the last rollback has left, which \
              may have failed; choose another with 'skep service history {name}' and 'rollback --to'"
         );
     }

@@ -39,7 +39,7 @@ pub fn serve(
         .route("/message", post(receive))
         .route("/heartbeat", get(heartbeat))
         .route("/job", get(job))
-        .route("/start/{service}/{seconds}/{release}/{secret}", get(start));
+        .route("/start/{service}/{seconds}/{revision}/{secret}", get(start));
     Ok(axum::serve(listener, router.with_state(observer)).into_future())
 }
 
@@ -60,10 +60,10 @@ async fn heartbeat(State(observer): State<Observer>) {
 
 async fn start(
     State(observer): State<Observer>,
-    UrlPath((name, seconds, release, secret)): UrlPath<(String, u64, u64, String)>,
+    UrlPath((name, seconds, revision, secret)): UrlPath<(String, u64, u64, String)>,
 ) -> &'static str {
     let Some(service) = Service::named(&name) else { return "" };
-    let version = Version { release, secret: secret.parse().ok() };
+    let version = Version { revision, secret: secret.parse().ok() };
     let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
     let mut record = observer.record.lock();
     record.starts.push(Dated { service, version, at });

@@ -151,7 +151,7 @@ impl Operator<'_, '_> {
         let violations = journal.violations();
         let mut record = self.observer.record.lock();
         for start in std::mem::take(&mut record.starts) {
-            journal.count("starts whose release was checked");
+            journal.count("starts whose revision was checked");
             if let Some(allowed) = versions::undercut(start, &record.oldest_allowed) {
                 let (name, at) = (start.service.name(), clock(start.at));
                 let text =

@@ -14,14 +14,14 @@ use anyhow::ensure;
 
 use self::checks::{Census, Freshness};
 use crate::{
-    blog::BlogRelease,
+    blog::BlogRevision,
     machine::Machine,
     observer::Observer,
     plan::{Fault, FaultKind, Operation, Plan, Round},
     record::Fact,
     rules::{Names, OUTAGE_MAX},
     setup::Files,
-    workload::{Release, Service},
+    workload::{Revision, Service},
 };
 
 /// The last fault of a run is shortened, but not below this.
@@ -100,7 +100,7 @@ impl<'a, 'm> Operator<'a, 'm> {
         let running = self.start(operation, &[])?;
         let has_succeeded = self.finish(running)?;
         let expected = self.expected_after(operation, has_succeeded);
-        if operation.has_bad_release() {
+        if operation.has_bad_revision() {
             // The site is down, for long enough that it must be reported.
             sleep(OUTAGE_MAX + STOP_DELAY);
             self.recount(&expected, Duration::ZERO);
@@ -145,12 +145,12 @@ impl<'a, 'm> Operator<'a, 'm> {
     fn expected_after(&self, operation: Operation, has_succeeded: bool) -> Census {
         let mut expected = self.census.clone();
         match operation {
-            Operation::Deploy(Release::Good, _) if has_succeeded => {
+            Operation::Deploy(Revision::Good, _) if has_succeeded => {
                 let blog = expected.tasks[&Service::Blog];
                 expected = Census::full(self.machines.len());
                 expected.tasks.insert(Service::Blog, blog);
             }
-            Operation::Up(BlogRelease::Good | BlogRelease::WrongPort) if has_succeeded => {
+            Operation::Up(BlogRevision::Good | BlogRevision::WrongPort) if has_succeeded => {
                 expected.tasks.insert(Service::Blog, Service::Blog.replicas(self.machines.len()));
             }
             Operation::Drain(_) if has_succeeded => {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, ffi::OsString, fs, process::Child, time::System
 
 use super::Operator;
 use crate::{
-    blog::{self, BlogRelease},
+    blog::{self, BlogRevision},
     machine::Machine,
     plan::Operation,
     record::{Dated, Fact, Version},
@@ -35,14 +35,14 @@ impl<'m> Operator<'_, 'm> {
     fn spawn(&self, operation: Operation, targets: &[usize]) -> anyhow::Result<Child> {
         let name = operation.name();
         let arguments = match operation {
-            Operation::Deploy(release, order) => {
-                let shop = workload::shop(self.round, release, order, &self.observer.url);
+            Operation::Deploy(revision, order) => {
+                let shop = workload::shop(self.round, revision, order, &self.observer.url);
                 fs::write(self.files.path("shop.yml"), shop.to_string())?;
                 format!("stack deploy {WAIT} -c shop.yml shop")
             }
-            Operation::Up(release) => {
-                blog::write(&self.files.path("blog"), self.round, release, &self.observer.url)?;
-                if release == BlogRelease::WrongPort {
+            Operation::Up(revision) => {
+                blog::write(&self.files.path("blog"), self.round, revision, &self.observer.url)?;
+                if revision == BlogRevision::WrongPort {
                     self.observer.set(Fact::WrongPort, true);
                 }
                 format!("{BLOG_UP} {WAIT}")
@@ -82,7 +82,7 @@ impl<'m> Operator<'_, 'm> {
         let has_succeeded = output.status.success();
         let errors = String::from_utf8_lossy(&output.stderr);
         journal.note(format!("the command has ended, {}\n{errors}", output.status));
-        let is_bad = operation.has_bad_release();
+        let is_bad = operation.has_bad_revision();
         if has_succeeded {
             self.note_success(operation, &snapshots);
         } else if !is_bad {
@@ -104,17 +104,17 @@ impl<'m> Operator<'_, 'm> {
     }
 
     fn note_success(&self, operation: Operation, earlier_snapshots: &BTreeSet<OsString>) {
-        let release = self.round;
+        let revision = self.round;
         match operation {
             Operation::Deploy(..) => {
-                self.allow_from_now(Service::Web, Version { release, secret: None });
+                self.allow_from_now(Service::Web, Version { revision, secret: None });
             }
-            Operation::Up(kind @ (BlogRelease::Good | BlogRelease::WrongPort)) => {
-                self.allow_from_now(Service::Blog, Version { release, secret: Some(release) });
-                self.observer.set(Fact::WrongPort, kind == BlogRelease::WrongPort);
+            Operation::Up(kind @ (BlogRevision::Good | BlogRevision::WrongPort)) => {
+                self.allow_from_now(Service::Blog, Version { revision, secret: Some(revision) });
+                self.observer.set(Fact::WrongPort, kind == BlogRevision::WrongPort);
             }
             Operation::Backup if self.files.snapshots().is_subset(earlier_snapshots) => {
-                let text = format!("round {release}: the backup has left no new snapshot");
+                let text = format!("round {revision}: the backup has left no new snapshot");
                 self.observer.journal.violation(1, text);
             }
             _ => {}

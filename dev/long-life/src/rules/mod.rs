@@ -4,7 +4,7 @@
 //! 2. Each outage of over two minutes brings a message that names the service, or a missed
 //!    heartbeat: [`outages`].
 //! 3. No message says that something is wrong which is not: [`claims`].
-//! 4. No task starts with a release or a secret that is older than the last completed update,
+//! 4. No task starts with a revision or a secret that is older than the last completed update,
 //!    unless the operator has rolled back: [`versions`].
 //! 5. No stop-first task starts while another container of its slot runs, and a container that was
 //!    started again is gone within 10 s: [`containers`]. A `docker start` that meets the start of a

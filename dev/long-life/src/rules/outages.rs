@@ -42,7 +42,7 @@ pub fn report(outage: Outage, record: &Record, now: SystemTime) -> Report {
     }
 }
 
-/// Returns whether an item names the blog's second host name and not its first. Only the release
+/// Returns whether an item names the blog's second host name and not its first. Only the revision
 /// with the wrong port has the second name.
 pub fn is_about_wrong_port(item: &Value) -> bool {
     let what = text(item, "what");

@@ -1,4 +1,4 @@
-//! Rule 4: whether a task has started with an outdated release or secret.
+//! Rule 4: whether a task has started with an outdated revision or secret.
 
 use crate::record::{Dated, Version};
 
@@ -8,7 +8,7 @@ pub fn undercut(start: Dated, oldest_allowed: &[Dated]) -> Option<Version> {
     let limit =
         latest_first.find(|limit| limit.service == start.service && limit.at <= start.at)?;
     let (started, allowed) = (start.version, limit.version);
-    (started.release < allowed.release || started.secret < allowed.secret).then_some(allowed)
+    (started.revision < allowed.revision || started.secret < allowed.secret).then_some(allowed)
 }
 
 #[cfg(test)]
@@ -18,9 +18,9 @@ mod tests {
     use super::*;
     use crate::workload::Service;
 
-    fn blog(seconds: u64, release: u64, secret: u64) -> Dated {
+    fn blog(seconds: u64, revision: u64, secret: u64) -> Dated {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        Dated { service: Service::Blog, version: Version { release, secret: Some(secret) }, at }
+        Dated { service: Service::Blog, version: Version { revision, secret: Some(secret) }, at }
     }
 
     #[test]

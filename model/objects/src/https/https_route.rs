@@ -179,7 +179,7 @@ pub fn is_protected(spec: &ServiceSpec) -> bool {
     PROTECTIONS.iter().any(|label| labels::text(spec, label).is_some())
 }
 
-/// Keeps the current password and allowed addresses in an earlier spec. A failed release must not
+/// Keeps the current password and allowed addresses in an earlier spec. A failed revision must not
 /// open the site, or bring a revoked password back. Traefik's own routers keep their middlewares.
 pub fn keep_protection(current: &ServiceSpec, restored: &mut ServiceSpec) {
     if !is_protected(current) || labels::text(restored, labels::HTTPS).is_none() {

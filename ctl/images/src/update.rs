@@ -1,6 +1,6 @@
 //! `skep image update`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use serde_json::json;
 use skep_ctl_base::{
@@ -10,20 +10,17 @@ use skep_ctl_base::{
     resolve::resolve,
     session::Session,
     stored::all_done,
-    wait::{Messages, Progress},
 };
 use skep_ctl_operations::wait::WaitOptions;
 use skep_diagnosis::finding::{command, counted};
 use skep_proto::{
     skep::{
-        ImageStatus, ImageUpdate, ListImageUpdatesRequest, UpdateImagesRequest,
-        UpdateImagesResponse, image_update::Phase,
+        ImageStatus, ImageUpdate, UpdateImagesRequest, UpdateImagesResponse, image_update::Phase,
     },
     swarmkit::Service,
 };
 use skep_records::image_updates::{
-    backups_sentence, has_ended, left_to_user, result_clause, service_names, short_digest, shown,
-    way_back,
+    backups_sentence, left_to_user, result_clause, service_names, short_digest, shown, way_back,
 };
 use tonic::Code;
 
@@ -136,39 +133,18 @@ impl Update {
         updates: &[ImageUpdate],
     ) -> Result<Vec<ImageUpdate>, Failure> {
         let connection = &session.connection;
-        let messages = Messages {
-            timed_out: "the updates did not finish".to_owned(),
-            hint: "they continue; run the command again to follow them".to_owned(),
-            interrupted: "interrupted; the updates continue".to_owned(),
+        let list = async || {
+            let listed = connection
+                .maintenance()
+                .list_image_updates(connection.request(Default::default()))
+                .await;
+            Ok(listed.map_err(Failure::call("follow the updates"))?.into_inner().updates)
         };
-
-        let mut printed = BTreeMap::new();
-        let poll = async || {
-            let request = connection.request(ListImageUpdatesRequest {});
-            let listed = connection.maintenance().list_image_updates(request).await;
-            let mut listed =
-                listed.map_err(Failure::call("follow the updates"))?.into_inner().updates;
-            listed.retain(|update| updates.iter().any(|asked| asked.number == update.number));
-            if listed.len() < updates.len() {
-                return Err(Failure::Rollout(
-                    "the result of an update is gone; see 'skep doctor'".into(),
-                ));
-            }
-
-            // Print each step once.
-            for update in listed.iter().filter(|_| !self.wait.is_quiet()) {
-                if let Some(step) = step(update)
-                    && printed.insert(update.number, step.clone()).as_ref() != Some(&step)
-                {
-                    eprintln!("{}: {}", service_names(update), one_line(&step));
-                }
-            }
-
-            let are_over = listed.iter().all(has_ended);
-            Ok(if are_over { Progress::Done(listed) } else { Progress::Running(String::new()) })
+        let line = |update: &ImageUpdate| {
+            step(update).map_or(String::new(), |step| format!("{}: {step}", service_names(update)))
         };
-
-        self.wait.start().until(messages, poll).await
+        let texts = ("the update", "see 'skep doctor', or run the command again to follow it");
+        self.wait.until_ended(updates.to_vec(), texts, list, line).await
     }
 }
 

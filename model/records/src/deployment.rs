@@ -1,6 +1,6 @@
 //! Deployments of stacks, the parts that hold their content, and their Compose files.
 
-use skep_proto::skep::{Deployment, DeploymentFiles, DeploymentPart};
+use skep_proto::skep::{Deployment, DeploymentFiles, DeploymentPart, DeploymentState};
 
 use crate::Typed;
 
@@ -42,4 +42,9 @@ pub fn key(stack: &str, number: u64) -> Vec<String> {
 /// Builds the key of one part of the content with this digest.
 pub fn part_key(stack: &str, content_digest: &str, index: u32) -> Vec<String> {
     vec![stack.to_owned(), content_digest.to_owned(), index.to_string()]
+}
+
+/// Whether a deployment is queued or running.
+pub fn is_unfinished(deployment: &Deployment) -> bool {
+    matches!(deployment.state(), DeploymentState::Queued | DeploymentState::Started)
 }

@@ -15,6 +15,7 @@ pub mod autoscaling;
 pub mod backups;
 pub mod blocked;
 pub mod canary;
+pub mod claims;
 pub mod cluster_volumes;
 pub mod deployment;
 pub mod engine_keys;

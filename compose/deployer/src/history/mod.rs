@@ -9,6 +9,7 @@ use skep_proto::{
     skep::{Deployment, DeploymentPart, DeploymentState, StackContent},
     swarmkit::{Config, Service},
 };
+pub use skep_records::deployment::is_unfinished;
 use skep_records::{ReadError, Typed as _, deployment::part_key};
 use skep_store::Tables;
 
@@ -75,11 +76,6 @@ pub fn state_word(state: DeploymentState) -> &'static str {
         DeploymentState::Cancelled => "cancelled",
         DeploymentState::Detached => "detached",
     }
-}
-
-/// Whether a deployment is queued or running.
-pub fn is_unfinished(deployment: &Deployment) -> bool {
-    matches!(deployment.state(), DeploymentState::Queued | DeploymentState::Started)
 }
 
 /// Lists the typed deployments of a stack, oldest first. Damaged ones are skipped, so that they do

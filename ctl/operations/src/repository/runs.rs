@@ -8,22 +8,17 @@ use skep_ctl_base::{
     output::{Output, bytes},
     session::Session,
     stored::all_done,
-    wait::{Messages, Progress},
 };
 use skep_proto::skep::{
     Backup, BackupRun, ListBackupRunsRequest, RunVolume, backup,
     backup_run::{Kind, Mode, Phase},
 };
-use tokio::time::Instant;
 
 use super::{
     failed,
     rows::{SWARM_STATE, age, name_with_slot, warning},
 };
 use crate::wait::WaitOptions;
-
-/// The interval between two lines of a run that differ only in their numbers.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Lists the runs that the leader remembers, oldest first.
 pub async fn list(connection: &Connection) -> Result<Vec<BackupRun>, Failure> {
@@ -56,57 +51,9 @@ pub async fn until_ended(
         [only] => one_line(&only.title()),
         _ => "the work with the repository".to_owned(),
     };
-    let hint = "it continues; see 'skep backup status', or run 'skep backup cancel'".to_owned();
-    let messages = Messages {
-        timed_out: format!("{what} did not end"),
-        interrupted: format!("interrupted during {what}; {hint}"),
-        hint,
-    };
-
-    let mut followed = Vec::from_iter(runs.into_iter().map(|run| Followed { run, shown_at: None }));
-    let poll = async || {
-        let listed = list(connection).await?;
-        let mut lines = Vec::new();
-        for one in followed.iter_mut().filter(|one| !one.run.has_ended()) {
-            lines.extend(one.update(&listed)?);
-        }
-        if followed.iter().all(|one| one.run.has_ended()) {
-            return Ok(Progress::Done(()));
-        }
-        Ok(Progress::Running(lines.join("\n")))
-    };
-
-    wait.start().until(messages, poll).await?;
-    Ok(followed.into_iter().map(|one| one.run).collect())
-}
-
-/// A run as it was last shown.
-struct Followed {
-    run: BackupRun,
-    shown_at: Option<Instant>,
-}
-
-impl Followed {
-    /// Returns a line of progress if there is news.
-    fn update(&mut self, listed: &[BackupRun]) -> Result<Option<String>, Failure> {
-        let Some(now) = listed.iter().find(|run| run.number == self.run.number) else {
-            return Err(Failure::Invalid(one_line(&format!(
-                "the record of {} is gone; see 'skep backup status'",
-                self.run.title()
-            ))));
-        };
-        let has_news = self.shown_at.is_none_or(|shown_at| {
-            now.phase != self.run.phase
-                || now.message != self.run.message
-                || (now.done_bytes != self.run.done_bytes
-                    && shown_at.elapsed() >= PROGRESS_INTERVAL)
-        });
-        if !has_news {
-            return Ok(None);
-        }
-        *self = Followed { run: now.clone(), shown_at: Some(Instant::now()) };
-        Ok(Some(one_line(&format!("{}: {}", subject(now), progress(now)))))
-    }
+    let advice = "see 'skep backup status', or run 'skep backup cancel'";
+    let line = |run: &BackupRun| format!("{}: {}", subject(run), progress(run));
+    wait.until_ended(runs, (&what, advice), async || list(connection).await, line).await
 }
 
 /// Names the subject of a run, such as its volumes.

@@ -10,6 +10,7 @@ mod kills;
 mod last_lines;
 mod lost_data;
 mod ports;
+mod runs;
 
 pub use skep_deployer::convergence::Operation;
 

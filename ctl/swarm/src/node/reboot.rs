@@ -7,7 +7,6 @@ use skep_ctl_base::{
     output::{Column, column},
     resolve::resolve_nodes,
     session::Session,
-    wait::{Messages, Progress},
 };
 use skep_ctl_operations::wait::WaitOptions;
 use skep_proto::skep::{
@@ -101,30 +100,21 @@ impl Reboot {
     }
 
     async fn follow(&self, session: &Session, started: &RebootRound) -> Result<(), Failure> {
-        let messages = Messages {
-            timed_out: "the round did not finish".to_owned(),
-            hint: "it continues; see 'skep doctor'".to_owned(),
-            interrupted:
-                "interrupted; the round continues; to stop it, run 'skep node reboot --cancel'"
-                    .to_owned(),
+        let texts = ("the round", "see 'skep doctor', or run 'skep node reboot --cancel'");
+        let list = async || Ok(vec![last_round(session).await?]);
+        let round =
+            self.wait.until_ended(vec![started.clone()], texts, list, step).await?.remove(0);
+
+        let done = round.machines.iter().filter(|machine| machine.is_done).count();
+        let total = started.machines.len();
+        let why = match round.phase() {
+            Phase::Done if done == total => return Ok(()),
+            Phase::Done | Phase::Cancelled => "it was cancelled".to_owned(),
+            _ => one_line(&round.message),
         };
-        let poll = async || {
-            let round = last_round(session).await?;
-            let done = round.machines.iter().filter(|machine| machine.is_done).count();
-            let total = started.machines.len();
-            let why = match round.phase() {
-                _ if round.number != started.number => "another round has followed it",
-                _ if !has_ended(&round) => return Ok(Progress::Running(step(&round))),
-                Phase::Done if done == total => return Ok(Progress::Done(())),
-                Phase::Done | Phase::Cancelled => "it was cancelled",
-                _ => &round.message,
-            };
-            Err(Failure::Rollout(format!(
-                "the round has stopped after {done} of {total} machines: {}",
-                one_line(why)
-            )))
-        };
-        self.wait.start().until(messages, poll).await
+        Err(Failure::Rollout(format!(
+            "the round has stopped after {done} of {total} machines: {why}"
+        )))
     }
 }
 
@@ -160,7 +150,7 @@ fn failure(doing: &'static str) -> impl FnOnce(Status) -> Failure {
 
 /// Describes the current step of a round of reboots.
 fn step(round: &RebootRound) -> String {
-    let line = match (round.phase(), current(round)) {
+    match (round.phase(), current(round)) {
         (Phase::Emptying, Some(machine)) => {
             format!("{}: moving and stopping its tasks", machine.hostname)
         }
@@ -170,6 +160,5 @@ fn step(round: &RebootRound) -> String {
         (Phase::Restarting, Some(machine)) => format!("{}: rebooting", machine.hostname),
         _ if round.message.is_empty() => String::new(),
         _ => format!("waiting: {}", round.message),
-    };
-    one_line(&line)
+    }
 }

@@ -1,22 +1,17 @@
 //! Waits for the end of an operation, with its progress on standard error.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     output::bytes,
-    wait::{Messages, Progress},
 };
 use skep_ctl_operations::wait::WaitOptions;
 use skep_proto::skep::{
-    ListVolumeOperationsRequest, VolumeOperation,
+    VolumeOperation,
     volume_operation::{Kind, Phase},
 };
-use tokio::time::Instant;
-
-/// The interval between two lines that differ only in their numbers.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the operation when it is done, and fails if it ends otherwise.
 pub async fn until_done(
@@ -45,46 +40,18 @@ pub async fn until_ended(
     operation: &VolumeOperation,
     wait: &WaitOptions,
 ) -> Result<VolumeOperation, Failure> {
-    let (kind, name) =
-        (operation.kind().word(), operation.volumes.first().cloned().unwrap_or_default());
-    let hint = format!(
-        "it continues; see 'skep volume inspect {name}', or run 'skep volume cancel {name}'"
-    );
-    let messages = Messages {
-        timed_out: format!("the {kind} did not end"),
-        interrupted: format!("interrupted during the {kind}; {hint}"),
-        hint,
+    let what = format!("the {}", operation.kind().word());
+    let name = operation.volumes.first().cloned().unwrap_or_default();
+    let advice = format!("see 'skep volume inspect {name}', or run 'skep volume cancel {name}'");
+    let list = async || {
+        let listed = connection
+            .volumes()
+            .list_volume_operations(connection.request(Default::default()))
+            .await;
+        Ok(listed.map_err(Failure::call("follow the operation"))?.into_inner().operations)
     };
-
-    let (mut shown, mut shown_at) = (VolumeOperation::default(), Instant::now());
-    let poll = async || {
-        let now = get(connection, operation.number).await?;
-        if now.has_ended() {
-            return Ok(Progress::Done(now));
-        }
-
-        // Print a line for a new phase or message, and for copied bytes every `PROGRESS_INTERVAL`.
-        let has_progress =
-            now.copied_bytes != shown.copied_bytes && shown_at.elapsed() >= PROGRESS_INTERVAL;
-        if !has_progress && now.phase == shown.phase && now.message == shown.message {
-            return Ok(Progress::Running(String::new()));
-        }
-        let line = format!("{}: {}", now.volumes.join(", "), one_line(&progress(&now)));
-        (shown, shown_at) = (now, Instant::now());
-        Ok(Progress::Running(line))
-    };
-
-    wait.start().until(messages, poll).await
-}
-
-async fn get(connection: &Connection, number: u64) -> Result<VolumeOperation, Failure> {
-    let request = connection.request(ListVolumeOperationsRequest {});
-    let listed = connection.volumes().list_volume_operations(request).await;
-    let listed = listed.map_err(Failure::call("follow the operation"))?.into_inner();
-    let found = listed.operations.into_iter().find(|operation| operation.number == number);
-    found.ok_or_else(|| {
-        Failure::Invalid("the record of the operation is gone; see 'skep volume ls'".into())
-    })
+    let line = |now: &VolumeOperation| format!("{}: {}", now.volumes.join(", "), progress(now));
+    Ok(wait.until_ended(vec![operation.clone()], (&what, &advice), list, line).await?.remove(0))
 }
 
 /// Describes the current step of an operation.

@@ -21,7 +21,10 @@ use skep_deployments::Deployer;
 use skep_objects::time::unix_seconds;
 use skep_proto::skep::{MachineCommand, ServiceHealth};
 use skep_raft_group::RaftGroup;
-use skep_records::{ReadError, Typed};
+use skep_records::{
+    ReadError, Typed,
+    runs::{self, Run},
+};
 use skep_resource_usage::Reports;
 use skep_store::{Store, Tx};
 use tonic::Status;
@@ -93,6 +96,17 @@ impl Maintenance {
             self.write(remove).await?;
         }
         Ok(())
+    }
+
+    /// Changes a run, unless it has changed since it was read.
+    async fn change<T: Run>(
+        &self,
+        read: &T,
+        change: impl FnOnce(&mut Tx, &mut T) -> Result<(), ControlError>,
+    ) -> Result<(), Status> {
+        let unless_changed =
+            |tx: &mut Tx, run: &mut T| if run == read { change(tx, run) } else { Ok(()) };
+        self.write(|tx| runs::change(tx, read, unless_changed).map(drop)).await
     }
 
     async fn write<R>(

@@ -14,7 +14,7 @@ use skep_proto::{
     swarmkit::{Task, task_status::RuntimeStatus},
 };
 use skep_store::Tables;
-use skep_volumes::{Result, VolumeError, refuse_if_wrong};
+use skep_volumes::{Result, VolumeError, refuse_if_wrong, runner::Steps as _};
 
 use crate::worker::Runner;
 

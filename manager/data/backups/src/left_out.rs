@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use skep_proto::skep::{BackupRun, RunVolume, VolumeFacts, backup_run::Mode};
-use skep_volumes::{VolumeError, lack_of_room};
+use skep_volumes::{VolumeError, lack_of_room, runner::Steps as _};
 
 use crate::worker::Runner;
 

@@ -93,7 +93,7 @@ impl Backups {
                     let _ = changes.next().await;
                 }
             }
-            tokio::join!(schedule::run(&self), worker::run_all(&self, rng));
+            tokio::join!(schedule::run(&self), queue::run(&self), worker::run_all(&self, rng));
         })
     }
 

@@ -14,7 +14,7 @@ use skep_objects::{
 use skep_proto::skep::{Backup, BackupRun, DrillCommand, ResticCommand, volume_command::Action};
 use skep_records::image_updates::{image_of, may_have_migrated};
 use skep_store::Tables;
-use skep_volumes::{Result, VolumeError, refuse, users::User};
+use skep_volumes::{Result, VolumeError, refuse, runner::Steps as _, users::User};
 
 use crate::{drill::container, sources, worker::Runner};
 

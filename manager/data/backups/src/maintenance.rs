@@ -28,7 +28,7 @@ use skep_restic::{
     catalog::{Catalog, SWARM_FILE, host, worker_ids},
 };
 use skep_store::{Store, Tables, Tx};
-use skep_volumes::{Result, VolumeError, refuse};
+use skep_volumes::{Result, VolumeError, refuse, runner::Steps as _};
 use tokio::time::sleep;
 
 use crate::{

@@ -1,15 +1,27 @@
-//! Which waiting runs may start. Pure.
+//! Starts the runs whose turn has come.
 //!
-//! A node makes one backup at a time, but a slow run holds up only its own stack. A cleanup needs
-//! the repository for itself, so it waits for a moment at which no other run uses it.
+//! A run waits while other work blocks its claims, and while too many of its kind run: a node makes
+//! one backup at a time, but a slow run holds up only its own stack.
 
-use skep_proto::skep::{
-    BackupRun,
-    backup_run::{Kind, Phase},
+use std::time::Duration;
+
+use skep_proto::skep::{BackupRun, backup_run::Kind};
+use skep_records::{
+    backups::open_runs,
+    claims::{Work, open_work},
+    save, select,
 };
+use skep_store::{Selector, Tables};
+use skep_volumes::Result;
+use skep_work::{Activity, Attempts, Failure};
+use tokio::time::sleep;
 
-use crate::runs::overlap;
+use crate::Backups;
 
+/// The interval at which waiting runs are looked at without a change.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of runs that one transaction changes.
+const CHANGES_MAX: usize = 100;
 /// The maximum number of concurrent runs of one kind. They share the repository's bandwidth.
 const STARTED_MAX: usize = 16;
 /// How long a started run counts against the runs of other stacks.
@@ -19,10 +31,37 @@ const HOUR: u64 = 3600;
 const CLEANUP_WAIT_SECONDS: u64 = 6 * HOUR;
 const CLEANUP_HOLD_SECONDS: u64 = 10 * 60;
 
-/// Returns the numbers of the waiting runs that may start now.
-pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
+/// Never returns; safe to drop.
+pub async fn run(backups: &Backups) {
+    let store = &backups.volumes.store;
+    let mut attempts = Attempts::new(Activity::BackupRuns, "the queue".to_owned());
+    let changed = |tables: &Tables, now| decide(open_runs(tables), open_work(tables, now), now);
+    loop {
+        let (view, mut changes) = store.watch(Selector::any([select::<BackupRun>(&[""; 0])]));
+        let has_waiting = open_runs(&view).iter().any(|run| run.started_at == 0);
+        let has_news = has_waiting && !changed(&view, backups.now()).is_empty();
+        drop(view);
+
+        let write = store.update(|tx| -> Result<()> {
+            changed(tx, tx.now().seconds).iter().try_for_each(|run| Ok(save(tx, run)?))
+        });
+        if has_news && let Err(error) = write.await {
+            attempts.failed(Failure::new("cannot start a backup; retrying", error));
+        } else {
+            attempts.succeeded();
+        }
+
+        tokio::select! {
+            _ = changes.next() => {}
+            () = sleep(INTERVAL), if has_waiting => {}
+        }
+    }
+}
+
+/// Returns the waiting runs that start now, or that wait for another reason than before.
+fn decide(open: Vec<BackupRun>, mut work: Vec<Work>, now: i64) -> Vec<BackupRun> {
     let (mut started, mut waiting): (Vec<_>, Vec<_>) =
-        open.iter().partition(|run| run.started_at > 0);
+        open.into_iter().partition(|run| run.started_at > 0);
     waiting.sort_by_key(|run| run.kind() == Kind::Cleanup);
     let is_held = waiting.iter().any(|run| {
         let waited = now.abs_diff(run.created_at);
@@ -30,35 +69,37 @@ pub fn startable(open: &[BackupRun], now: i64) -> Vec<u64> {
             && waited >= CLEANUP_WAIT_SECONDS
             && waited % HOUR < CLEANUP_HOLD_SECONDS
     });
-    let mut chosen = Vec::new();
-    for run in waiting {
-        let is_locked = is_held || started.iter().any(|other| other.kind() == Kind::Cleanup);
-        let rivals = || started.iter().filter(|other| holds_up(other, run, now));
-        let may_start = match run.kind() {
-            // A run that has missed its start window is started so that it fails at once.
-            _ if run.start_before > 0 && now > run.start_before => true,
-            // A restore has cancelled the backups of its data, and waits for their end.
-            Kind::Restore => {
-                let is_in_the_way =
-                    |other: &BackupRun| other.kind() == Kind::Volumes && overlap(run, other);
-                rivals().count() < STARTED_MAX && !open.iter().any(is_in_the_way)
-            }
-            Kind::Swarm | Kind::Check => {
-                !is_locked && started.iter().all(|other| other.kind != run.kind)
-            }
+
+    let mut changed = Vec::new();
+    for mut run in waiting.into_iter().filter(|run| !run.is_cancelled) {
+        let rivals = || started.iter().filter(|other| holds_up(other, &run, now));
+        let has_room = match run.kind() {
+            Kind::Cleanup => true,
+            Kind::Restore => rivals().count() < STARTED_MAX,
+            _ if is_held => false,
+            Kind::Swarm | Kind::Check => started.iter().all(|other| other.kind != run.kind),
             Kind::Volumes | Kind::Drill => {
-                !is_locked
-                    && rivals().count() < STARTED_MAX
-                    && rivals().all(|other| other.node_id != run.node_id)
+                rivals().count() < STARTED_MAX && rivals().all(|other| other.node_id != run.node_id)
             }
-            Kind::Cleanup => started.iter().all(|other| other.phase() == Phase::Copying),
         };
-        if may_start {
-            started.push(run);
-            chosen.push(run.number);
+        // A run that has missed its start window is started so that it fails at once.
+        let is_late = run.start_before > 0 && now > run.start_before;
+        if changed.len() >= CHANGES_MAX || !has_room && !is_late {
+            continue;
         }
+
+        match Work::of_backup(&run).blocker_among(&work).filter(|_| !is_late) {
+            Some(other) if other.description == run.message => continue,
+            Some(other) => run.message.clone_from(&other.description),
+            None => {
+                (run.started_at, run.message) = (now.max(1), String::new());
+                work.push(Work::of_backup(&run));
+                started.push(run.clone());
+            }
+        }
+        changed.push(run);
     }
-    chosen
+    changed
 }
 
 fn holds_up(started: &BackupRun, waiting: &BackupRun, now: i64) -> bool {
@@ -70,6 +111,8 @@ fn holds_up(started: &BackupRun, waiting: &BackupRun, now: i64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::skep::backup_run::Phase;
+
     use super::*;
 
     /// A run is a letter for its kind (`p` is a cleanup), its node and its stack. With `!` it
@@ -95,7 +138,10 @@ mod tests {
                 ..Default::default()
             }
         });
-        startable(&Vec::from_iter(runs), now.cast_signed())
+        let runs = Vec::from_iter(runs);
+        let work = runs.iter().map(Work::of_backup).collect();
+        let changed = decide(runs, work, now.cast_signed()).into_iter();
+        changed.filter(|run| run.started_at > 0).map(|run| run.number).collect()
     }
 
     #[test]

@@ -22,11 +22,10 @@ use skep_proto::skep::{
     volume_command::Action,
     volume_operation::{self, Kind},
 };
-use skep_records::volumes::active_operation;
 use skep_store::{Tables, Tx};
 use skep_volumes::{
-    Result, VolumeError, create_operation, new_operation, pins::check_idle, refuse, replace_tasks,
-    set_data, tasks_on, with_companions,
+    Result, VolumeError, create_operation, new_operation, pins::check_idle_for_run, refuse,
+    replace_tasks, runner::Steps as _, set_data, tasks_on, with_companions,
 };
 
 use crate::{
@@ -55,14 +54,8 @@ impl Runner {
 
     async fn download(&mut self) -> Result<()> {
         for name in self.run.names() {
-            // A new transfer would end that of a running operation. The snapshot of a backup ends
-            // soon after its run, which this restore has cancelled.
-            let view = self.store().view();
-            let is_ending = active_operation(&view, &name).is_some_and(|it| it.is_for_backup);
-            match check_idle(&view, &name) {
-                Err(error) if is_ending => return Err(VolumeError::Interrupted(error.to_string())),
-                checked => checked?,
-            }
+            // A new transfer would end that of a running operation.
+            check_idle_for_run(&self.store().view(), &name)?;
         }
         // Unlike a probe, this works while the repository is full or locked.
         self.backups.volumes.check_node(&self.run.node_id)?;

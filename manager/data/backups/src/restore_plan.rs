@@ -19,7 +19,7 @@ use skep_proto::{
 };
 use skep_records::{backups::open_runs, save, volumes::hostname};
 use skep_store::{Tables, Tx};
-use skep_volumes::{Result, Rights, fit, refuse, users, with_companions};
+use skep_volumes::{Result, Rights, fit, pins::check_operations, refuse, users, with_companions};
 
 use crate::{
     Backups,
@@ -292,8 +292,11 @@ impl Backups {
     }
 }
 
-/// Refuses a second restore of the same data.
+/// Refuses a second restore of the same data, and one of data that an operation may move.
 fn check_free(tables: &Tables, run: &BackupRun) -> Result<()> {
+    run.names()
+        .iter()
+        .try_for_each(|name| check_operations(tables, name, |it| !it.is_for_backup))?;
     let mut restores = open_runs(tables).into_iter().filter(|other| other.kind() == Kind::Restore);
     let other = restores.find(|other| runs::overlap(run, other));
     other.map_or(Ok(()), |other| runs::busy_with(run, &other))

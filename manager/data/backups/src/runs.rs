@@ -1,7 +1,5 @@
 //! The writes that create, start and end runs.
 
-use std::collections::BTreeSet;
-
 use skep_cron::Schedule;
 use skep_proto::skep::{
     Backup, BackupFailure, BackupRun, BackupRuns, BackupStatus, RunVolume,
@@ -22,7 +20,6 @@ use crate::{
     dump::explain_missing,
     kills, left_out,
     maintenance::{check_status, record_damage},
-    queue::startable,
     restore::former_node,
     schedule::{overdue_after, status_keys},
 };
@@ -82,17 +79,6 @@ pub fn backups_in_the_way(tables: &Tables, restore: &BackupRun) -> Vec<BackupRun
     let mut backups = open_runs(tables);
     backups.retain(|other| other.kind() == Kind::Volumes && overlap(restore, other));
     backups
-}
-
-/// Starts the runs whose turn has come.
-pub fn start(tx: &mut Tx) -> Result<()> {
-    let open = open_runs(tx);
-    let now = tx.now().seconds;
-    let chosen = BTreeSet::from_iter(startable(&open, now));
-    for run in open.into_iter().filter(|run| chosen.contains(&run.number)) {
-        save(tx, &BackupRun { started_at: now.max(1), ..run })?;
-    }
-    Ok(())
 }
 
 /// Ends a run, and records its result in the statuses.

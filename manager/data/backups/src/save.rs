@@ -29,8 +29,8 @@ use skep_proto::{
 };
 use skep_store::{Tables, Tx};
 use skep_volumes::{
-    Checked, Result, VolumeError, check_window, create_operation, new_operation, pins::check_idle,
-    refuse, refuse_if_wrong, users,
+    Checked, Result, VolumeError, check_window, create_operation, new_operation,
+    pins::check_idle_for_run, refuse, refuse_if_wrong, runner::Steps as _, users,
 };
 
 use crate::{
@@ -108,7 +108,7 @@ impl Runner {
         }
         for name in self.run.names() {
             self.confirmed_mark(&name).await.map_err(of_part(&name))?;
-            check_idle(&self.store().view(), &name)
+            check_idle_for_run(&self.store().view(), &name)
                 .map_err(|error| VolumeError::Interrupted(error.to_string()))?;
         }
 

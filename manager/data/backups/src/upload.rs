@@ -15,7 +15,7 @@ use skep_records::{
 };
 use skep_restic::catalog::{self, SWARM_FILE, series};
 use skep_store::{Tables, Tx};
-use skep_volumes::{Result, VolumeError, refuse};
+use skep_volumes::{Result, VolumeError, refuse, runner::Steps as _};
 use tokio::time::Instant;
 
 use crate::{

@@ -1,11 +1,6 @@
-//! Takes each run from its stored phase to its end.
-//!
-//! 1. The queue starts the runs whose turn has come, and gives each a worker.
-//! 2. The worker runs the steps of its kind, until they end, time out or are cancelled.
-//! 3. After an interruption it tries again, for up to two minutes.
-//! 4. It stores the result, and has the node remove the temporary volumes.
+//! The steps of a run, as the runner of `skep-volumes` takes them, and what the kinds share.
 
-use std::{collections::BTreeSet, pin::pin, time::Duration};
+use std::{collections::BTreeSet, future::pending, pin::pin, time::Duration};
 
 use bytes::{Buf as _, BytesMut};
 use futures::TryStreamExt as _;
@@ -20,17 +15,15 @@ use skep_proto::skep::{
 use skep_records::{Typed as _, backups::open_runs, get, get_readable, save, select};
 use skep_store::{Selector, Store, Tx};
 use skep_volumes::{
-    Result, VolumeError,
-    interruptions::{Interruptions, RETRY_TIMEOUT},
-    no_input, refuse,
+    Result, VolumeError, no_input, refuse,
+    runner::{self, Interruptions, RETRY_TIMEOUT, Steps},
 };
-use skep_work::{Activity, Attempts, Failure, Next, Policy, Worker, Workers};
+use skep_work::Activity;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::{Backups, queue, runs};
+use crate::{Backups, runs};
 
-const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(5));
 /// The maximum number of attempts at a run's copy or download.
 const ATTEMPTS_MAX: u32 = 3;
 /// How long to wait for a node's next progress report. A node sends one at least every 10 s.
@@ -39,53 +32,22 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum size of a progress message. A real one has about 100 bytes.
 const PROGRESS_BYTES_MAX: usize = 1 << 16;
-/// The interval at which waiting runs are looked at without a change.
-const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which a run looks whether a cleanup has ended.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Gives each started or cancelled run a worker. Never returns; safe to drop.
 pub async fn run_all(backups: &Backups, mut rng: StdRng) {
-    let store = &backups.volumes.store;
     let writer = rng.random();
-    let mut workers = Workers::new(Activity::BackupRuns, BACKOFF);
-    let mut attempts = Attempts::new(Activity::BackupRuns, "the queue".to_owned());
-
-    loop {
-        let (view, mut changes) = store.watch(Selector::any([select::<BackupRun>(&[""; 0])]));
-        let open = open_runs(&view);
-        drop(view);
-
-        // Start the waiting runs whose turn has come.
-        let is_idle = open.is_empty();
-        let has_turn = !queue::startable(&open, backups.now()).is_empty();
-        if has_turn && let Err(error) = store.update(runs::start).await {
-            attempts.failed(Failure::new("cannot start a backup; retrying", error));
-        } else {
-            attempts.succeeded();
-        }
-
-        // Give each started or cancelled run a worker.
-        for run in open.into_iter().filter(|run| run.started_at > 0 || run.is_cancelled) {
-            if !workers.contains(&run.number) {
-                workers.wake(run.number, |_| {
-                    let backups = backups.clone();
-                    let rng = StdRng::from_rng(&mut rng);
-                    Runner {
-                        backups,
-                        run,
-                        rng,
-                        writer,
-                        interruptions: Interruptions::default(),
-                        errors_for_deployers: BTreeSet::new(),
-                    }
-                });
-            }
-        }
-
-        tokio::select! {
-            _ = changes.next() => {}
-            _ = workers.next_ended() => {}
-            () = sleep(QUEUE_INTERVAL), if !is_idle => {}
-        }
-    }
+    let create = |run| Runner {
+        backups: backups.clone(),
+        run,
+        rng: StdRng::from_rng(&mut rng),
+        writer,
+        interruptions: Interruptions::default(),
+        errors_for_deployers: BTreeSet::new(),
+    };
+    let is_due = |run: &BackupRun| run.started_at > 0 || run.is_cancelled;
+    runner::run_all(&backups.volumes.store, Activity::BackupRuns, is_due, create).await;
 }
 
 pub struct Runner {
@@ -100,43 +62,24 @@ pub struct Runner {
     pub errors_for_deployers: BTreeSet<String>,
 }
 
-impl Worker for Runner {
+impl Steps for Runner {
+    type Run = BackupRun;
+
+    fn state(&mut self) -> (&Store, &mut BackupRun, &mut Interruptions) {
+        (&self.backups.volumes.store, &mut self.run, &mut self.interruptions)
+    }
+
     fn subject(&self) -> String {
         self.run.title()
     }
 
-    async fn pass(&mut self) -> std::result::Result<Next, Failure> {
-        // A write that has failed may have been committed.
-        match get_readable::<BackupRun>(&self.store().view(), &self.run.key()) {
-            Some(run) if !run.has_ended() => self.run = run,
-            _ => return Ok(Next::Gone),
-        }
-        let began = Instant::now();
-        let result = self.attempt().await;
-        // An attempt lasts that long only if the node was there for it.
-        if began.elapsed() >= RETRY_TIMEOUT {
-            self.interruptions.reset();
-        }
-        let next = match result {
-            Err(VolumeError::Interrupted(why) | VolumeError::OutcomeUnknown(why))
-                if self.interruptions.may_retry() =>
-            {
-                let shown = self.set(|run| run.message = format!("retrying: {why}")).await;
-                shown.map(|()| Next::AfterBackoff)
-            }
-            result => self.end(result).await.map(|()| Next::Gone),
-        };
-        next.map_err(|error| Failure::new("cannot store the state of a backup; retrying", error))
-    }
-}
-
-impl Runner {
-    pub fn store(&self) -> &Store {
-        &self.backups.volumes.store
+    fn is_cancelled(run: &BackupRun) -> bool {
+        run.is_cancelled && run.phase() != Phase::Replacing
     }
 
-    async fn attempt(&mut self) -> Result<()> {
-        let aborted = aborted(self.backups.clone(), self.run.clone());
+    async fn steps(&mut self) -> Result<()> {
+        let (began, timed_out) =
+            (Instant::now(), timed_out(self.backups.clone(), self.run.clone()));
         let steps = async {
             match self.run.kind() {
                 Kind::Volumes => self.save_volumes().await,
@@ -147,21 +90,24 @@ impl Runner {
                 Kind::Drill => self.drill().await,
             }
         };
-        let error = tokio::select! {
+        let result = tokio::select! {
             biased;
-            error = aborted => error,
-            result = steps => return result,
+            error = timed_out => Err(self.for_deployers(error)),
+            result = steps => result,
         };
-        Err(self.for_deployers(error))
+        // An attempt lasts that long only if the node was there for it.
+        if began.elapsed() >= RETRY_TIMEOUT {
+            self.interruptions.reset();
+        }
+        result
     }
 
-    /// Lets the deployers of the service read this error, if the run ends with it.
-    pub fn for_deployers(&mut self, error: VolumeError) -> VolumeError {
-        self.errors_for_deployers.insert(error.to_string());
-        error
+    async fn retry(&mut self, message: String) -> Result<bool> {
+        self.set(|run| run.message = message).await.map(|()| true)
     }
 
     async fn end(&mut self, result: Result<()>) -> Result<()> {
+        self.for_deployers(VolumeError::Cancelled);
         let mut errors = Vec::from_iter(self.run.left_out_errors.values().cloned());
         errors.extend(result.as_ref().err().map(ToString::to_string));
         let is_for_deployers =
@@ -191,6 +137,18 @@ impl Runner {
         self.discard().await;
         Ok(())
     }
+}
+
+impl Runner {
+    pub fn store(&self) -> &Store {
+        &self.backups.volumes.store
+    }
+
+    /// Lets the deployers of the service read this error, if the run ends with it.
+    pub fn for_deployers(&mut self, error: VolumeError) -> VolumeError {
+        self.errors_for_deployers.insert(error.to_string());
+        error
+    }
 
     /// Removes the temporary volumes. A node that is away cleans up by itself.
     pub async fn discard(&self) {
@@ -217,18 +175,17 @@ impl Runner {
     pub async fn await_cleanup(&self) {
         let is_cleaning = |run: &BackupRun| run.kind() == Kind::Cleanup && run.started_at > 0;
         while open_runs(&self.store().view()).iter().any(is_cleaning) {
-            sleep(QUEUE_INTERVAL).await;
+            sleep(CLEANUP_INTERVAL).await;
         }
     }
 
     /// Begins a copy or a download. `change` enters its phase.
     pub async fn begin(
         &mut self,
-        change: impl FnOnce(&mut Tx, &mut BackupRun) -> Result<()>,
+        change: impl FnOnce(&mut Tx, &mut BackupRun) -> Result<()> + Send,
     ) -> Result<()> {
         if self.run.attempts >= ATTEMPTS_MAX {
-            let why = self.run.message.trim_start_matches("retrying: ");
-            let why = if why.is_empty() { "the leader has changed" } else { why };
+            let why = self.interruptions.cause.as_deref().unwrap_or("the leader has changed");
             return refuse(format!("it was interrupted {ATTEMPTS_MAX} times: {why}"));
         }
         self.write(|tx, run| {
@@ -327,35 +284,6 @@ impl Runner {
             let _ = changes.next().await;
         }
     }
-
-    pub async fn set(&mut self, change: impl FnOnce(&mut BackupRun)) -> Result<()> {
-        self.write(|_, run| {
-            change(run);
-            Ok(())
-        })
-        .await
-    }
-
-    /// Runs a transaction on the stored run.
-    pub async fn write(
-        &mut self,
-        change: impl FnOnce(&mut Tx, &mut BackupRun) -> Result<()>,
-    ) -> Result<()> {
-        let key = self.run.key();
-        let written = self.backups.volumes.store.update(|tx| {
-            let Some(old) = get::<BackupRun>(tx, &key)?.filter(|run| !run.has_ended()) else {
-                return refuse("the run has ended");
-            };
-            let mut new = old.clone();
-            change(tx, &mut new)?;
-            if new != old {
-                save(tx, &new)?;
-            }
-            Ok(new)
-        });
-        self.run = written.await?;
-        Ok(())
-    }
 }
 
 pub fn enter(run: &mut BackupRun, phase: Phase) {
@@ -365,35 +293,19 @@ pub fn enter(run: &mut BackupRun, phase: Phase) {
     run.message.clear();
 }
 
-/// Returns when the run is cancelled, or has used up its time. An import has a limit of its own.
-async fn aborted(backups: Backups, run: BackupRun) -> VolumeError {
+/// Returns when the run has used up its time. An import has a limit of its own.
+async fn timed_out(backups: Backups, run: BackupRun) -> VolumeError {
     let allowed = Duration::from_secs(run.timeout_seconds.try_into().unwrap_or(0));
     let passed = backups.now().saturating_sub(run.started_at).try_into().unwrap_or(0);
-    let left = allowed.saturating_sub(Duration::from_secs(passed));
-    let since = Instant::now();
-    loop {
-        let selector = Selector::any([select::<BackupRun>(&run.key())]);
-        let (view, mut changes) = backups.volumes.store.watch(selector);
-        let stored = match get::<BackupRun>(&view, &run.key()) {
-            Ok(stored) => stored.unwrap_or_default(),
-            // The queue no longer sees this run, and could start a cleanup beside it.
-            Err(error) => return error.into(),
-        };
-        drop(view);
-        let may_abort = stored.phase() != Phase::Replacing;
-        if may_abort && stored.is_cancelled {
-            return VolumeError::Cancelled;
-        }
-        let has_limit = may_abort && !allowed.is_zero();
-        tokio::select! {
-            biased;
-            _ = changes.next() => {}
-            () = sleep(left.saturating_sub(since.elapsed())), if has_limit => {
-                let allowed = duration_text(allowed);
-                return VolumeError::Refused(format!("it has not ended within {allowed}"));
-            }
-        }
+    if let Some(left) = allowed.checked_sub(Duration::from_secs(passed)).filter(|it| !it.is_zero())
+    {
+        sleep(left).await;
     }
+    let stored = || get_readable::<BackupRun>(&backups.volumes.store.view(), &run.key());
+    if allowed.is_zero() || stored().is_some_and(|run| run.phase() == Phase::Replacing) {
+        return pending().await;
+    }
+    VolumeError::Refused(format!("it has not ended within {}", duration_text(allowed)))
 }
 
 /// Takes the first message from the buffer, if it is complete.

@@ -19,7 +19,7 @@ use skep_restic::{
     workers::{OPENED_MAX, of_folder},
 };
 use skep_store::Tx;
-use skep_volumes::{Result, VolumeError};
+use skep_volumes::{Result, VolumeError, runner::Steps as _};
 
 use crate::{Backups, stored_repository, worker::Runner};
 

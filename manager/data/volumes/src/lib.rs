@@ -16,7 +16,6 @@ mod archives;
 mod error;
 mod groups;
 mod identity;
-pub mod interruptions;
 mod inventory;
 pub mod kept;
 pub mod listing;
@@ -30,6 +29,7 @@ mod questions;
 mod removal;
 mod restored_backups;
 mod rights;
+pub mod runner;
 #[cfg(test)]
 mod single_node;
 mod stacks;
@@ -85,6 +85,7 @@ impl Volumes {
                 () = groups::run(&self.store) => {}
                 () = questions::run(&self) => {}
                 () = operation::run_all(&self, rng) => {}
+                () = operation::serve_jobs(&self.store) => {}
             }
         })
     }

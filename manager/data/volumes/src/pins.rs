@@ -10,13 +10,12 @@ use skep_placement::{
 use skep_proto::{
     skep::{
         JobSchedule, PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeOperation,
-        VolumePin, local_volume::State, pinned_data::State as DataState,
+        VolumePin, local_volume::State, pinned_data::State as DataState, volume_operation::Phase,
     },
     swarmkit::Node,
 };
 use skep_records::{
-    ReadResult as _, backups, check_versions, job_schedule,
-    volumes::{self, hostname},
+    ReadResult as _, backups, check_versions, job_schedule, runs, volumes::hostname,
 };
 use skep_resource_usage::Samples;
 use skep_store::{Tables, Tx};
@@ -206,10 +205,31 @@ pub(crate) fn add_own_pin(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> 
     Ok(pins::add(tx, &pin)?)
 }
 
-/// Refuses if the volume has an active operation. A volume can have only one at a time.
+/// Fails while an operation uses the volume, or waits for it.
 pub fn check_idle(tables: &Tables, name: &str) -> Result<()> {
+    check_operations(tables, name, |_| true)
+}
+
+/// Fails while an operation uses the volume. One that has not started waits for the caller's run.
+pub fn check_idle_for_run(tables: &Tables, name: &str) -> Result<()> {
+    check_operations(tables, name, |other| !waits_for_runs(other))
+}
+
+pub(crate) fn waits_for_runs(operation: &VolumeOperation) -> bool {
+    !operation.is_for_backup && operation.phase() == Phase::Preparing
+}
+
+/// Fails if an open operation on the volume `counts`.
+pub fn check_operations(
+    tables: &Tables,
+    name: &str,
+    counts: impl Fn(&VolumeOperation) -> bool,
+) -> Result<()> {
     check_versions::<VolumeOperation>(tables, &[])?;
-    volumes::active_operation(tables, name).map_or(Ok(()), |active| {
+    let active = runs::open::<VolumeOperation>(tables)
+        .into_iter()
+        .find(|it| it.concerns(name) && counts(it));
+    active.map_or(Ok(()), |active| {
         refuse(format!(
             "volume {name} is busy with {}; wait, or run 'skep volume cancel {name}'",
             active.purpose()

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use skep_docker_json::image::ImageReference;
 use skep_objects::{
     backups::data_names,
+    https::is_proxy,
     images::{
         auto_update::{WRITTEN_IMAGE_LABEL, has_data},
         swarm_images::Name,
@@ -30,11 +31,12 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
+use crate::{ReadError, Typed, backups};
+
 pub use self::{
     holds::{Applications, Cause, Hold, has_window},
     status::UpdateStatus,
 };
-use crate::{ReadError, Typed, backups};
 
 impl Typed for NewImage {
     const KIND: &'static str = "skep.new-image";
@@ -64,6 +66,13 @@ pub fn updates(tables: &Tables) -> Vec<ImageUpdate> {
 /// Returns whether the update has reached a final phase, successful or not.
 pub fn has_ended(update: &ImageUpdate) -> bool {
     update.phase() >= Phase::Done
+}
+
+/// Returns whether the update changes a proxy service, on which all sites depend.
+pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
+    let mut services =
+        update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
+    services.any(|service| is_proxy(service.task_spec()))
 }
 
 /// Joins the names of the update's services with commas.

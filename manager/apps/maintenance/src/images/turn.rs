@@ -1,20 +1,12 @@
 //! When an update may begin, and which other services it watches. Pure.
 
-use skep_deployer::history::is_unfinished;
-use skep_objects::{https::is_proxy, labels, service::warnings::MAY_LOSE_DATA};
+use skep_objects::{labels, service::warnings::MAY_LOSE_DATA};
 use skep_placement::data_warnings::DataWarnings;
 use skep_proto::{
-    skep::{
-        Deployment, ImageUpdate, MachineStop, ServiceHealth, image_update::Phase,
-        reboot_round::Phase as RoundPhase, service_health::Level,
-    },
+    skep::{ImageUpdate, ServiceHealth, image_update::Phase, service_health::Level},
     swarmkit::Service,
 };
-use skep_records::{
-    ReadResult as _,
-    image_updates::{has_ended, service_names, updates},
-    list_readable, reboots,
-};
+use skep_records::{claims::Work, image_updates::is_of_proxy, runs};
 use skep_store::Tables;
 
 /// The updates that run at a time, each in another stack.
@@ -22,29 +14,10 @@ const RUNNING_MAX: usize = 4;
 
 /// Describes the other work that the update must wait for, if there is any.
 pub fn other_work(tables: &Tables, update: &ImageUpdate, now: i64) -> Option<String> {
-    // A round that cannot be read reboots nothing.
-    let is_restarting =
-        reboots::round(tables).unreadable_as_absent().phase() == RoundPhase::Restarting;
-    let mut stops = list_readable::<MachineStop>(tables, &[]);
-    if is_restarting || stops.any(|stop| stop.returned_at == 0 && reboots::is_on_time(&stop, now)) {
-        return Some("a machine is restarting".to_owned());
-    }
-    let mut running = updates(tables);
-    running.retain(|other| !has_ended(other) && other.phase() != Phase::Waiting);
-    let is_full = running.len() >= RUNNING_MAX;
-    if let Some(other) = running.iter().find(|other| is_full || share_sites(tables, update, other))
-    {
-        return Some(format!("{} is being updated", service_names(other)));
-    }
-    let mut deployments = list_readable::<Deployment>(tables, &[&update.stack]);
-    deployments.find(is_unfinished).map(|_| format!("stack {} is being deployed", update.stack))
-}
-
-/// Whether two updates can break the same site. They must not run together, because a site that
-/// fails must show which update has broken it.
-fn share_sites(tables: &Tables, one: &ImageUpdate, other: &ImageUpdate) -> bool {
-    let is_same_stack = !one.stack.is_empty() && one.stack == other.stack;
-    is_same_stack || is_of_proxy(tables, one) || is_of_proxy(tables, other)
+    let mut running = runs::open::<ImageUpdate>(tables);
+    running.retain(|other| other.phase() != Phase::Waiting);
+    let last = running.get(RUNNING_MAX - 1).map(|other| Work::of_update(tables, other).description);
+    Work::of_update(tables, update).blocker(tables, now).or(last)
 }
 
 /// Whether the update changes the service, or another service of its stack.
@@ -102,13 +75,6 @@ pub fn watched(tables: &Tables, update: &ImageUpdate, health: &[ServiceHealth]) 
         }
     }
     watched
-}
-
-/// Returns whether the update changes a proxy service, on which all sites depend.
-pub fn is_of_proxy(tables: &Tables, update: &ImageUpdate) -> bool {
-    let mut services =
-        update.services.iter().filter_map(|updated| tables.get_text::<Service>(&updated.id));
-    services.any(|service| is_proxy(service.task_spec()))
 }
 
 #[cfg(test)]

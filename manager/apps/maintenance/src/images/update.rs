@@ -12,7 +12,6 @@ use skep_proto::{
 use skep_records::{
     Typed as _,
     image_updates::{has_backups, has_ended, image_of, service_names},
-    save,
 };
 use skep_store::{Tables, Tx};
 use skep_work::Activity;
@@ -227,34 +226,23 @@ impl Step<'_> {
         &self,
         change: impl FnOnce(&mut Tx, &mut ImageUpdate) -> Result<(), ControlError>,
     ) -> Result<(), Status> {
-        let old = self.update;
-        let write = |tx: &mut Tx| {
-            let stored = skep_records::get::<ImageUpdate>(tx, &old.key())?;
-            let Some(mut update) = stored.filter(|stored| stored == old) else { return Ok(()) };
-
-            change(tx, &mut update)?;
-            if update.phase() != old.phase() {
-                update.phase_began_at = tx.now().seconds;
-                let (services, phase) = (service_names(&update), update.phase().as_str_name());
-                info!(
-                    services,
-                    image = update.image,
-                    phase,
-                    reason = update.message,
-                    "image update"
-                );
-            }
-
-            if has_ended(&update) {
-                outcome::record(tx, &update)?;
-            }
-            if update != *old {
-                save(tx, &update)?;
-            }
-            Ok(())
-        };
-
-        self.maintenance.write(write).await
+        self.maintenance
+            .change(self.update, |tx, update| {
+                change(tx, update)?;
+                if update.phase() != self.update.phase() {
+                    update.phase_began_at = tx.now().seconds;
+                    let (services, phase) = (service_names(update), update.phase().as_str_name());
+                    info!(
+                        services,
+                        image = update.image,
+                        phase,
+                        reason = update.message,
+                        "image update"
+                    );
+                }
+                if has_ended(update) { outcome::record(tx, update) } else { Ok(()) }
+            })
+            .await
     }
 }
 

@@ -25,11 +25,11 @@ use skep_proto::{
 use skep_records::{
     ReadError,
     deployment::key,
-    image_updates::{has_run, image_of},
+    image_updates::{has_run, image_of, is_of_proxy},
 };
 use skep_store::Tables;
 
-use super::turn::{is_involved, is_of_proxy};
+use super::turn::is_involved;
 
 /// How long the new tasks must run for the update to succeed. Nodes need 35 s to report a failing
 /// site.

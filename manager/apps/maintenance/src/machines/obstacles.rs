@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use skep_deployer::history::is_unfinished;
 use skep_objects::{
     cluster,
     names::{self, hostname},
@@ -12,11 +11,11 @@ use skep_objects::{
 };
 use skep_proto::{
     moves::Drain,
-    skep::{Deployment, MachineStop, ServiceHealth, service_health::Level},
+    skep::{MachineStop, RebootRound, ServiceHealth, service_health::Level},
     swarmkit::{Node, Service},
 };
 use skep_raft_group::MemberState;
-use skep_records::{backups::open_runs, image_updates, list_readable, reboots, volumes};
+use skep_records::{claims::Work, list_readable, reboots, volumes};
 use skep_resource_usage::Samples;
 use skep_store::Tables;
 
@@ -41,15 +40,9 @@ pub enum Obstacle {
     TwoManagers,
     #[error("{program} is running on {node}")]
     Busy { node: String, program: String },
-    /// The text is the title of the run.
-    #[error("{0} has not ended")]
-    BackupRun(String),
-    #[error("a volume is being moved or copied")]
-    VolumeOperation,
-    #[error("stack {0} is being deployed")]
-    Deployment(String),
-    #[error("an image is being updated")]
-    ImageUpdate,
+    /// The text describes work that has a conflicting claim.
+    #[error("{0}")]
+    Work(String),
     #[error("service {0} is being updated")]
     ServiceUpdate(String),
     #[error("node {0} is being drained")]
@@ -124,18 +117,14 @@ fn is_changing(service: &Service) -> bool {
 
 /// Returns the work that a reboot of this machine would interrupt. A job counts only if it runs on
 /// this machine. All other work counts anywhere in the swarm.
-pub fn running_work(tables: &Tables, node: &Node) -> Option<Obstacle> {
-    if let Some(run) = open_runs(tables).first() {
-        return Some(Obstacle::BackupRun(run.title()));
-    }
-    if volumes::operations(tables).iter().any(|operation| !operation.has_ended()) {
-        return Some(Obstacle::VolumeOperation);
-    }
-    if let Some(deployment) = list_readable::<Deployment>(tables, &[]).find(is_unfinished) {
-        return Some(Obstacle::Deployment(deployment.stack));
-    }
-    if !image_updates::updates(tables).iter().all(image_updates::has_ended) {
-        return Some(Obstacle::ImageUpdate);
+pub fn running_work(
+    tables: &Tables,
+    round: &RebootRound,
+    node: &Node,
+    now: i64,
+) -> Option<Obstacle> {
+    if let Some(why) = Work::of_round(round).blocker(tables, now) {
+        return Some(Obstacle::Work(why));
     }
     if let Some(service) = tables.all::<Service>().find(|service| is_changing(service)) {
         return Some(Obstacle::ServiceUpdate(names::service(service).to_owned()));

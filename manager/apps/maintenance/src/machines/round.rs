@@ -18,7 +18,7 @@ use skep_proto::{
     },
     swarmkit::Node,
 };
-use skep_records::{reboots, save};
+use skep_records::reboots;
 use skep_resource_usage::Samples;
 use skep_store::{Tx, View};
 use skep_work::Activity;
@@ -123,7 +123,7 @@ impl Step<'_> {
         let begin = |tx: &mut Tx, turn: &mut RebootedMachine| {
             (turn.boot_id, turn.run_id) = (report.boot_id, report.run_id);
             // The diagnosis has taken some time, in which other work may have begun.
-            if let Some(work) = obstacles::running_work(tx, node) {
+            if let Some(work) = obstacles::running_work(tx, self.round, node, tx.now().seconds) {
                 return Err(ControlError::Precondition(work.to_string()));
             }
             let request = EmptyMachineRequest {
@@ -163,7 +163,9 @@ impl Step<'_> {
         if let Some(obstacle) = self.why_it_must_stay(node) {
             return Ok(Some(obstacle));
         }
-        if let Some(work) = obstacles::running_work(self.view, node) {
+        if let Some(work) =
+            obstacles::running_work(self.view, self.round, node, self.maintenance.now())
+        {
             return Ok(Some(work));
         }
         // This comes last, because a diagnosis asks all managers.
@@ -324,19 +326,17 @@ impl Step<'_> {
         if phase == Phase::Failed {
             warn!(error = message, "a round of reboots has failed");
         }
-        let write = |tx: &mut Tx| {
-            let mut round = reboots::round(tx)?;
-            if round != *self.round {
-                return Ok(());
-            }
-            if let Some(turn) = round.machines.iter_mut().find(|machine| !machine.is_done) {
-                change(tx, turn)?;
-            }
-            if phase != round.phase() {
-                round.phase_began_at = tx.now().seconds;
-            }
-            Ok(save(tx, &RebootRound { phase: phase.into(), message, ..round })?)
-        };
-        self.maintenance.write(write).await
+        self.maintenance
+            .change(self.round, |tx, round| {
+                if let Some(turn) = round.machines.iter_mut().find(|machine| !machine.is_done) {
+                    change(tx, turn)?;
+                }
+                if phase != round.phase() {
+                    round.phase_began_at = tx.now().seconds;
+                }
+                (round.phase, round.message) = (phase.into(), message);
+                Ok(())
+            })
+            .await
     }
 }

@@ -17,7 +17,7 @@ use skep_proto::skep::{
 };
 use skep_records::{backups::status_key, get_readable, repair};
 use skep_store::{Tables, Tx};
-use skep_volumes::{Result, VolumeError, refuse, users::User};
+use skep_volumes::{Result, VolumeError, refuse, runner::Steps as _, users::User};
 
 use crate::{
     Backups,

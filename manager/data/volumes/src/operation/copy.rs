@@ -15,19 +15,16 @@ use skep_proto::skep::{
     volume_command::Action,
     volume_operation::{Kind, Phase},
 };
-use skep_records::volumes::operations;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::{
-    runner::{IDLE_INTERVAL, Runner},
-    transitions::enter,
-};
+use super::{steps::Runner, transitions};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
     nodes::no_input,
     plan::total_bytes,
+    runner::Steps as _,
     users,
 };
 
@@ -76,7 +73,7 @@ impl Runner {
     }
 
     async fn begin(&mut self) -> Result<Vec<VolumeFacts>> {
-        self.await_turn().await?;
+        while !self.advance(transitions::copy).await? {}
         self.write(|tx, operation| check_window(operation.start_before, tx.now().seconds)).await?;
         self.discard().await;
         let sources = self.volumes.check_nodes(&self.operation).await?;
@@ -86,7 +83,7 @@ impl Runner {
         }
         let transfer_id = self.rng.random_range(1..u64::MAX);
         self.set(|operation| {
-            enter(operation, Phase::Copying);
+            operation.message.clear();
             operation.transfer_id = transfer_id;
             (operation.size_bytes, operation.copied_bytes) = (total_bytes(&sources), 0);
         })
@@ -97,26 +94,8 @@ impl Runner {
             begun.inspect_err(|error| self.note_failure(&name, error))?;
         }
         self.copies += 1;
+        self.interruptions.reset();
         Ok(sources)
-    }
-
-    /// Waits for earlier copies on the same nodes. A node takes part in one copy at a time, so that
-    /// its disk space and bandwidth suffice.
-    async fn await_turn(&mut self) -> Result<()> {
-        let VolumeOperation { number, node_id, to_node_id, .. } = self.operation.clone();
-        let is_ahead = |other: &VolumeOperation| {
-            other.number < number
-                && !other.has_ended()
-                && matches!(other.kind(), Kind::Move | Kind::Snapshot)
-                && [&other.node_id, &other.to_node_id]
-                    .iter()
-                    .any(|id| [&node_id, &to_node_id].contains(id))
-        };
-        while operations(&self.volumes.store.view()).iter().any(is_ahead) {
-            self.show("waiting for an earlier copy").await?;
-            sleep(IDLE_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Pulls images to the target before the stop, so that the pull is no part of the downtime.

@@ -30,10 +30,10 @@ use tracing::debug;
 
 use super::{
     kills,
-    runner::{IDLE_INTERVAL, Runner},
+    steps::{IDLE_INTERVAL, Runner},
     transitions,
 };
-use crate::{error::Result, plan};
+use crate::{error::Result, plan, runner::Steps as _};
 
 /// How long a job may take to stop after it has exceeded its time limit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -11,11 +11,12 @@ use skep_proto::{
 };
 use skep_store::{Tables, Tx};
 
-use super::{runner::Runner, tasks_on};
+use super::{steps::Runner, tasks_on};
 use crate::{
     error::{Result, VolumeError, refuse},
     identity::{Checked, refuse_if_wrong, set_data},
     nodes::has_skepd,
+    runner::Steps as _,
 };
 
 impl Runner {

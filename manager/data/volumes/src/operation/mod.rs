@@ -4,20 +4,19 @@
 //! unlocks. The orchestrator replaces the stopped tasks at once, and the scheduler holds the new
 //! ones while the lock exists. So no spec changes, and every end of an operation starts them again.
 //!
-//! `worker` decides whether to try again, `runner` has the order of the steps, `transitions` the
-//! writes, `copy` and `job` the work, `marks` the identity of the data, `kills` finds the tasks
+//! `steps` has their order, `transitions` the writes,
+//! `copy` and `job` the work, `marks` the identity of the data, `kills` finds the tasks
 //! that did not stop in time, and `start` decides whether the tasks are back.
 
 mod copy;
 mod job;
 mod kills;
 mod marks;
-mod runner;
 mod start;
+mod steps;
 #[cfg(test)]
 mod tests;
 pub mod transitions;
-mod worker;
 
 use std::time::Duration;
 
@@ -31,53 +30,47 @@ use skep_proto::{
     swarmkit::Task,
 };
 use skep_records::{save, select, volumes::operations};
-use skep_store::{By, Selector, Tables, Tx};
-use skep_work::{Activity, Policy, Workers};
+use skep_store::{By, Selector, Store, Tables, Tx};
+use skep_work::{Activity, Workers};
 use tokio::time::sleep;
 
-pub use self::copy::check_window;
-use self::{job::WaitingTask, runner::Runner, worker::OperationWorker};
+use self::{job::WaitingTask, steps::Runner};
 use crate::{
     Volumes,
     error::{Result, refuse},
+    runner::{self, BACKOFF},
 };
+
+pub use self::copy::check_window;
 
 /// The interval at which jobs are checked for tasks that wait for a lock.
 const JOB_INTERVAL: Duration = Duration::from_secs(1);
-/// The backoff after a failed step of an operation. It is short, because services may be stopped
-/// meanwhile.
-const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
 
 pub async fn run_all(volumes: &Volumes, mut rng: StdRng) {
-    let mut workers = Workers::new(Activity::VolumeOperations, BACKOFF);
+    let create = |operation| Runner::new(volumes.clone(), operation, StdRng::from_rng(&mut rng));
+    runner::run_all(&volumes.store, Activity::VolumeOperations, |_| true, create).await;
+}
+
+/// Creates the operations that the tasks of jobs wait for. Never returns; safe to drop.
+pub async fn serve_jobs(store: &Store) {
     let mut job_tasks = Workers::new(Activity::VolumeOperations, BACKOFF);
     loop {
-        let (view, mut changes) =
-            volumes.store.watch(Selector::any([select::<VolumeOperation>(&[""; 0])]));
-        let waiting = job::waiting_tasks(&view);
-        let (is_idle, version) = (waiting.is_empty(), view.version());
-        job_tasks.retain(|id| waiting.contains(id));
-        for id in waiting {
-            job_tasks.wake(id, |_| WaitingTask { store: volumes.store.clone(), id });
-        }
-        // A worker ends by itself: after the end of its operation, it still has to clean up.
-        for operation in operations(&view).into_iter().filter(|operation| !operation.has_ended()) {
-            workers.wake(operation.number, |_| {
-                let rng = StdRng::from_rng(&mut rng);
-                OperationWorker::new(Runner::new(volumes.clone(), operation, rng))
-            });
-        }
+        let (view, mut changes) = store.watch(Selector::any([select::<VolumeOperation>(&[""; 0])]));
+        let (waiting, version) = (job::waiting_tasks(&view), view.version());
         drop(view);
+        job_tasks.retain(|id| waiting.contains(id));
+        for &id in &waiting {
+            job_tasks.wake(id, |_| WaitingTask { store: store.clone(), id });
+        }
         let jobs_due = async {
             sleep(JOB_INTERVAL).await;
-            if is_idle {
-                volumes.store.changed_since(version).await;
+            if waiting.is_empty() {
+                store.changed_since(version).await;
             }
         };
         tokio::select! {
             _ = changes.next() => {}
             () = jobs_due => {}
-            _ = workers.next_ended() => {}
             _ = job_tasks.next_ended() => {}
         }
     }

@@ -24,10 +24,13 @@ use skep_store::{Tables, Tx};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    runner::{IDLE_INTERVAL, POLL_INTERVAL, Runner},
+    steps::{IDLE_INTERVAL, POLL_INTERVAL, Runner},
     tasks_on, transitions,
 };
-use crate::error::{Result, refuse};
+use crate::{
+    error::{Result, refuse},
+    runner::Steps as _,
+};
 
 /// How long all tasks must keep running for the start to succeed. This equals the default monitor
 /// time of an update.

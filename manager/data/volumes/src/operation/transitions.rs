@@ -10,13 +10,13 @@ use skep_placement::{copies, paths, pinned_data::raised, pins, update_waiting_ta
 use skep_proto::{
     ids::TaskId,
     skep::{
-        VolumeLock, VolumeOperation, VolumePin,
+        VolumeLock, VolumeOperation, VolumePin, backup_run,
         pinned_data::State,
         volume_operation::{Kind, Phase},
     },
     swarmkit::{Node, Service, Task, TaskState, TaskStatus},
 };
-use skep_records::ReadResult as _;
+use skep_records::{ReadResult as _, backups::open_runs, save, volumes::hostname};
 use skep_scheduler::placement::is_active;
 use skep_store::Tx;
 
@@ -27,6 +27,12 @@ use crate::{
     plan::checks,
     users::{self, service_names},
 };
+
+/// Begins the copy, during which the tasks still run.
+pub fn copy(_: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
+    enter(operation, Phase::Copying);
+    Ok(())
+}
 
 /// Locks the volumes, and has their tasks stopped.
 pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
@@ -106,7 +112,8 @@ pub fn await_whole_import(tx: &mut Tx, operation: &VolumeOperation) -> Result<()
 
 /// Lets the tasks start, and goes to this phase.
 pub fn unlock(tx: &mut Tx, operation: &mut VolumeOperation, phase: Phase) -> Result<()> {
-    for name in &operation.volumes {
+    // While an operation waits for its turn, a lock is that of a backup or a restore.
+    for name in operation.volumes.iter().filter(|_| operation.phase() != Phase::Preparing) {
         // An unreadable pin must not keep the other volumes locked.
         let pin = pins::get(tx, name, &operation.node_id).unreadable_as_absent();
         if let Some(pin) = pin.filter(|pin| pin.lock.is_some()) {
@@ -143,6 +150,15 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
         marks::raise(tx, name, to, State::Raised)?;
         copies::record_old(tx, name, from)?;
         copies::record(tx, name, to)?;
+    }
+
+    // A backup that has waited for the operation follows the data.
+    for mut run in open_runs(tx) {
+        let waits = run.kind() == backup_run::Kind::Volumes && run.started_at == 0;
+        if waits && run.node_id == from && operation.volumes.iter().any(|name| run.concerns(name)) {
+            (run.node_id, run.hostname) = (to.to_owned(), hostname(tx, to).to_owned());
+            save(tx, &run)?;
+        }
     }
     Ok(update_waiting_tasks(tx, &operation.volumes)?)
 }

@@ -17,18 +17,19 @@ use skep_records::{
     Typed as _, delete,
     runs::{KEPT_MAX, beyond_history, next_number},
     save,
-    volumes::{hostname, operations},
+    volumes::hostname,
 };
 use skep_store::{Tables, Tx};
 
-pub use self::room::total_bytes;
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
     identity::refuse_if_wrong,
-    pins::{add_own_pin, check_idle},
+    pins::{add_own_pin, check_idle, check_idle_for_run, check_operations, waits_for_runs},
     users::{self, requested_node, service_names},
 };
+
+pub use self::room::total_bytes;
 
 impl Volumes {
     /// Starts a consistent copy of a volume on its own node.
@@ -66,6 +67,7 @@ impl Volumes {
 
     /// Checks a new operation against the store and its nodes, and sets its size.
     pub async fn check(&self, operation: &mut VolumeOperation) -> Result<()> {
+        let check_idle = if operation.is_for_backup { check_idle_for_run } else { check_idle };
         operation.volumes.iter().try_for_each(|name| check_idle(&self.store.view(), name))?;
         if operation.max_downtime.is_some_and(|limit| limit.seconds < 1) {
             return refuse("--max-downtime must be at least 1s");
@@ -123,14 +125,10 @@ pub fn create(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
     for name in &operation.volumes {
         // Replicas with a volume each can move from several nodes at once.
         let nodes = [&operation.node_id, &operation.to_node_id];
-        let is_in_the_way = |other: &VolumeOperation| {
-            !other.has_ended()
-                && other.concerns(name)
-                && (nodes.contains(&&other.node_id) || nodes.contains(&&other.to_node_id))
-        };
-        if operations(tx).iter().any(is_in_the_way) {
-            check_idle(tx, name)?;
-        }
+        check_operations(tx, name, |other| {
+            (nodes.contains(&&other.node_id) || nodes.contains(&&other.to_node_id))
+                && !(operation.is_for_backup && waits_for_runs(other))
+        })?;
         if is_volume(name) && !pins::is_pinned(tx, name) {
             for node_id in nodes_in_use(tx, name).iter().chain([&operation.node_id]) {
                 add_own_pin(tx, name, node_id)?;

@@ -17,7 +17,7 @@ use skep_proto::{
     },
     swarmkit::{Service, update_status::UpdateState},
 };
-use skep_records::{Typed as _, get, get_readable, save};
+use skep_records::claims::Work;
 use skep_store::{Store, Tables, Tx};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
@@ -26,6 +26,7 @@ use super::{job, kills, tasks_on, transitions};
 use crate::{
     Volumes,
     error::{Result, VolumeError, refuse},
+    runner::{Interruptions, Steps},
 };
 
 /// The interval between looks at the store while tasks stop or start.
@@ -34,6 +35,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an operation waits for an update or a job on its volumes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The maximum number of attempts at the copy under one leader.
+const COPIES_MAX: u32 = 3;
 const MAX_DOWNTIME_DEFAULT: Duration = Duration::from_secs(15 * 60);
 
 pub struct Runner {
@@ -45,21 +48,23 @@ pub struct Runner {
     pub copies: u32,
     /// The volume or host path whose copy has ended a snapshot. It is stored with the failure.
     pub failed_name: String,
+    /// The interruptions since the copy last began.
+    pub interruptions: Interruptions,
 }
 
-impl Runner {
-    pub fn new(volumes: Volumes, operation: VolumeOperation, rng: StdRng) -> Runner {
-        Runner { volumes, operation, rng, copies: 0, failed_name: String::new() }
+impl Steps for Runner {
+    type Run = VolumeOperation;
+
+    fn state(&mut self) -> (&Store, &mut VolumeOperation, &mut Interruptions) {
+        (&self.volumes.store, &mut self.operation, &mut self.interruptions)
     }
 
-    /// Does all steps except the end, unless the operation is cancelled.
-    pub async fn attempt(&mut self) -> Result<()> {
-        let cancelled = cancelled(self.volumes.store.clone(), self.operation.key());
-        tokio::select! {
-            biased;
-            () = cancelled => Err(VolumeError::Cancelled),
-            result = self.steps() => result,
-        }
+    fn subject(&self) -> String {
+        self.operation.volumes.join(", ")
+    }
+
+    fn is_cancelled(operation: &VolumeOperation) -> bool {
+        operation.is_cancelled
     }
 
     async fn steps(&mut self) -> Result<()> {
@@ -83,19 +88,16 @@ impl Runner {
         self.await_start(is_resumed).await
     }
 
-    /// Returns an interrupted copy to its first phase, so that the tasks run until it is retried.
-    pub async fn reset(&mut self) -> Result<()> {
-        self.write(|tx, operation| match (operation.kind(), operation.phase()) {
-            (Kind::Move | Kind::Snapshot, Phase::Copying | Phase::Stopping | Phase::Stopped) => {
-                transitions::unlock(tx, operation, Phase::Preparing)
-            }
-            _ => Ok(()),
-        })
-        .await
+    /// Lets the tasks run during the backoff.
+    async fn retry(&mut self, message: String) -> Result<bool> {
+        if self.copies >= COPIES_MAX {
+            return Ok(false);
+        }
+        self.reset().await?;
+        self.show(&message).await.map(|()| true)
     }
 
-    /// Stores the result, and lets the tasks start.
-    pub async fn end(&mut self, result: Result<()>) -> Result<()> {
+    async fn end(&mut self, result: Result<()>) -> Result<()> {
         if result.is_err() && self.operation.kind() == Kind::Job {
             self.stop_job().await?;
         }
@@ -139,11 +141,61 @@ impl Runner {
         }
         Ok(())
     }
+}
+
+impl Runner {
+    pub fn new(volumes: Volumes, operation: VolumeOperation, rng: StdRng) -> Runner {
+        let (copies, failed_name, interruptions) = Default::default();
+        Runner { volumes, operation, rng, copies, failed_name, interruptions }
+    }
+
+    /// Returns an interrupted copy to its first phase, so that the tasks run until it is retried.
+    pub async fn reset(&mut self) -> Result<()> {
+        self.write(|tx, operation| match (operation.kind(), operation.phase()) {
+            (Kind::Move | Kind::Snapshot, Phase::Copying | Phase::Stopping | Phase::Stopped) => {
+                transitions::unlock(tx, operation, Phase::Preparing)
+            }
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    /// Goes to the next phase. If other work blocks the first one, it shows why, and returns false
+    /// after a pause.
+    pub async fn advance(
+        &mut self,
+        transition: fn(&mut Tx, &mut VolumeOperation) -> Result<()>,
+    ) -> Result<bool> {
+        let has_advanced = self
+            .write(|tx, operation| {
+                if operation.is_cancelled {
+                    return Err(VolumeError::Cancelled);
+                }
+                let work = Work::of_operation(operation);
+                if !work.has_started
+                    && let Some(why) = work.blocker(tx, tx.now().seconds)
+                {
+                    operation.message = format!("waiting: {why}");
+                    return Ok(false);
+                }
+                transition(tx, operation).map(|()| true)
+            })
+            .await?;
+        if !has_advanced {
+            self.interruptions.reset();
+            sleep(IDLE_INTERVAL).await;
+        }
+        Ok(has_advanced)
+    }
 
     /// Locks the volumes when no job and no update is in the way, and waits until no task runs.
     pub async fn stop_tasks(&mut self) -> Result<()> {
-        let since = Instant::now();
+        let mut since = Instant::now();
         while self.operation.phase() < Phase::Stopping {
+            // The checks below would fail for a machine that is restarting.
+            while !self.advance(|_, _| Ok(())).await? {
+                since = Instant::now();
+            }
             let obstacle = obstacle(&self.volumes.store.view(), &self.operation);
             match obstacle {
                 Some(what) if since.elapsed() >= BUSY_TIMEOUT => {
@@ -215,51 +267,6 @@ impl Runner {
     pub async fn show(&mut self, message: &str) -> Result<()> {
         self.set(|operation| message.clone_into(&mut operation.message)).await
     }
-
-    pub async fn set(&mut self, change: impl FnOnce(&mut VolumeOperation)) -> Result<()> {
-        self.write(|_, operation| {
-            change(operation);
-            Ok(())
-        })
-        .await
-    }
-
-    /// Goes to the next phase, unless the operation is cancelled.
-    async fn advance(
-        &mut self,
-        transition: fn(&mut Tx, &mut VolumeOperation) -> Result<()>,
-    ) -> Result<()> {
-        self.write(|tx, operation| {
-            if operation.is_cancelled {
-                Err(VolumeError::Cancelled)
-            } else {
-                transition(tx, operation)
-            }
-        })
-        .await
-    }
-
-    /// Runs a transaction on the stored operation.
-    pub async fn write<T>(
-        &mut self,
-        change: impl FnOnce(&mut Tx, &mut VolumeOperation) -> Result<T>,
-    ) -> Result<T> {
-        let written = self.volumes.store.update(|tx| {
-            let stored = get::<VolumeOperation>(tx, &self.operation.key())?;
-            let Some(old) = stored.filter(|stored| !stored.has_ended()) else {
-                return refuse("the operation has ended");
-            };
-            let mut new = old.clone();
-            let value = change(tx, &mut new)?;
-            if new != old {
-                save(tx, &new)?;
-            }
-            Ok((new, value))
-        });
-        let value;
-        (self.operation, value) = written.await?;
-        Ok(value)
-    }
 }
 
 pub struct Deadline {
@@ -276,14 +283,6 @@ impl Deadline {
             ))
         };
         timeout(self.left, work).await.unwrap_or_else(exceeded)
-    }
-}
-
-async fn cancelled(store: Store, key: Vec<String>) {
-    while !get_readable::<VolumeOperation>(&store.view(), &key)
-        .is_some_and(|operation| operation.is_cancelled)
-    {
-        sleep(IDLE_INTERVAL).await;
     }
 }
 

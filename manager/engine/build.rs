@@ -9,6 +9,7 @@ const OUTER_SETTINGS: [&str; 3] = ["RUSTC_WORKSPACE_WRAPPER", "RUSTFLAGS", "CARG
 fn main() {
     println!("cargo::rerun-if-changed=../../docker/holder/src");
     println!("cargo::rerun-if-changed=../../docker/holder/Cargo.toml");
+    println!("cargo::rerun-if-changed=../../docker/types/src");
     println!("cargo::rerun-if-changed=../../lib/netlink/src");
     let variable = |name| env::var(name).expect("Cargo sets it for build scripts");
     let out = PathBuf::from(variable("OUT_DIR"));

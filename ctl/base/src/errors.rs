@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use skep_docker_client::EngineError;
 use skep_proto::{
     reason::Reason,
     skep::{DaemonState, GetStatusResponse},
@@ -83,6 +84,9 @@ pub enum Failure {
     /// A stack will not be as asked, or was not waited for until it is.
     #[error("{0}")]
     Rollout(String),
+    /// A deployment has failed, or has not ended. The advice continues the sentence of the cause.
+    #[error("{cause}{advice}")]
+    Deployment { cause: String, advice: String },
     /// No failure, but what a dry run answers with its exit code.
     #[error("there are changes")]
     Changes,
@@ -125,6 +129,16 @@ pub enum Failure {
 impl From<skep_deployer::Refused> for Failure {
     fn from(refused: skep_deployer::Refused) -> Failure {
         Failure::Invalid(one_line(&refused.0))
+    }
+}
+
+impl From<EngineError> for Failure {
+    fn from(error: EngineError) -> Failure {
+        let why = match &error {
+            EngineError::Unreachable { .. } => "it does not answer; check that Docker runs",
+            EngineError::Refused { message, .. } => message,
+        };
+        Failure::Invalid(format!("a request to the Docker Engine has failed: {}", one_line(why)))
     }
 }
 
@@ -184,6 +198,7 @@ impl Failure {
             Failure::NotConverged { .. }
             | Failure::Unfinished { .. }
             | Failure::Rollout(_)
+            | Failure::Deployment { .. }
             | Failure::Paused(_) => EXIT_NOT_CONVERGED,
             Failure::Problems { .. } => EXIT_PROBLEMS,
             Failure::Changes => EXIT_CHANGES,

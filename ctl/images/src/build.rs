@@ -11,6 +11,7 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };
+use skep_docker_client::Image;
 use skep_objects::{
     images::swarm_images::{HOST, UNSENT_HOST, is_component, namespace, pinned, repository},
     node::constraint::Constraints,
@@ -19,8 +20,8 @@ use skep_oci::digest;
 use skep_proto::{skep::PutSwarmImageRequest, swarmkit::Node};
 
 use crate::{
-    docker::{self, Compose, LocalImage},
-    local_engine::LocalEngine,
+    docker::{self, Compose},
+    local_engine::local_engine,
     no_temporary_file,
     platforms::{self, Platforms},
     send::{Sending, Source},
@@ -82,7 +83,7 @@ impl Builds<'_> {
         let needs = Vec::from_iter(self.services.iter().map(|it| (it, it.platforms(&nodes))));
         let mut tags = Vec::new();
         // The engine is then known when the build ends.
-        let (built, _) = tokio::join!(self.build_and_send(&needs, &mut tags), LocalEngine::get());
+        let (built, _) = tokio::join!(self.build_and_send(&needs, &mut tags), local_engine());
         futures::future::join_all(tags.iter().map(|tag| untag(tag))).await;
         built
     }
@@ -92,7 +93,7 @@ impl Builds<'_> {
         needs: &[(&Service, BTreeSet<String>)],
         tags: &mut Vec<String>,
     ) -> Result<BTreeMap<String, Built>, Failure> {
-        let mut images: BTreeMap<&str, Vec<LocalImage>> = BTreeMap::new();
+        let mut images: BTreeMap<&str, Vec<Image>> = BTreeMap::new();
         let mut to_build = Vec::new();
         for need @ (service, _) in needs {
             match &service.existing_image {
@@ -116,7 +117,7 @@ impl Builds<'_> {
         let mut built = BTreeMap::new();
         for (service, platforms) in needs {
             let images = images.remove(service.key.as_str()).unwrap_or_default();
-            let start_period = images.first().and_then(LocalImage::start_period);
+            let start_period = images.first().and_then(docker::start_period);
             let name = self.send(service, Source::Engine(images), platforms).await?;
             built.insert(service.key.clone(), Built { name, start_period });
         }
@@ -231,16 +232,16 @@ impl Service {
     }
 }
 
-async fn inspect(tag: &str) -> Result<LocalImage, Failure> {
-    match LocalEngine::get().await {
-        Some(engine) => engine.inspect(tag).await,
+async fn inspect(tag: &str) -> Result<Image, Failure> {
+    match local_engine().await {
+        Some(engine) => Ok(engine.image(tag).await?),
         None => docker::inspect(tag).await,
     }
 }
 
 async fn untag(tag: &str) {
-    match LocalEngine::get().await {
-        Some(engine) => engine.untag(tag).await,
+    match local_engine().await {
+        Some(engine) => drop(engine.untag(tag).await),
         None => docker::untag(tag).await,
     }
 }

@@ -2,55 +2,18 @@
 
 use std::{process::Stdio, time::Duration};
 
-use serde::Deserialize;
 use skep_ctl_base::errors::{Failure, one_line};
+use skep_docker_client::Image;
 use tokio::process::Command;
 
 /// The first version of Compose that reads all documents of a file.
 const DOCUMENTS_SINCE: [u32; 2] = [2, 24];
 
-/// The output of `docker image inspect`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct LocalImage {
-    pub id: String,
-    #[serde(rename = "RootFS")]
-    root: RootFs,
-    /// Present only if the engine uses the containerd image store.
-    descriptor: Option<serde::de::IgnoredAny>,
-    #[serde(default)]
-    config: serde_json::Value,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct RootFs {
-    #[serde(default)]
-    layers: Vec<String>,
-}
-
-impl LocalImage {
-    pub fn parse(json: &str) -> Result<LocalImage, Failure> {
-        serde_json::from_str(json).map_err(|error| {
-            Failure::Invalid(format!("cannot read what docker says of the image: {error}"))
-        })
-    }
-
-    /// Returns the digests of the image's uncompressed layers.
-    pub fn layers(&self) -> &[String] {
-        &self.root.layers
-    }
-
-    /// Returns the start period of the image's health check, or `None` if it has no check.
-    pub fn start_period(&self) -> Option<Duration> {
-        let check = &self.config["Healthcheck"];
-        let nanoseconds = check["StartPeriod"].as_u64().unwrap_or(0);
-        (check["Test"][0].as_str()? != "NONE").then(|| Duration::from_nanos(nanoseconds))
-    }
-
-    pub fn has_classic_store(&self) -> bool {
-        self.descriptor.is_none()
-    }
+/// Returns the start period of the image's health check, or `None` if it has no check.
+pub fn start_period(image: &Image) -> Option<Duration> {
+    let check = &image.config.healthcheck;
+    let period = Duration::from_nanos(check.start_period.try_into().unwrap_or(0));
+    (check.test.first()? != "NONE").then_some(period)
 }
 
 pub fn command(program: &str) -> Command {
@@ -109,9 +72,11 @@ pub fn cannot_run(error: std::io::Error) -> Failure {
     Failure::Invalid(format!("cannot run docker: {error}; install Docker on this machine"))
 }
 
-pub async fn inspect(name: &str) -> Result<LocalImage, Failure> {
+pub async fn inspect(name: &str) -> Result<Image, Failure> {
     let printed = output(&["image", "inspect", "--format", "{{json .}}", "--", name]).await?;
-    LocalImage::parse(&printed)
+    serde_json::from_str(&printed).map_err(|error| {
+        Failure::Invalid(format!("cannot read what docker says of the image: {error}"))
+    })
 }
 
 /// Pulls an image with the user's logins.

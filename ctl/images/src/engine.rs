@@ -4,16 +4,15 @@
 use std::{collections::BTreeMap, convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use skep_ctl_base::errors::Failure;
+use skep_docker_client::{Engine, Image};
 use skep_oci::{Config, manifest};
 use tokio::{net::TcpListener, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     archive::Archive,
-    blocking,
-    docker::{self, LocalImage},
-    invalid,
-    local_engine::LocalEngine,
+    blocking, docker, invalid,
+    local_engine::local_engine,
     no_temporary_file,
     platforms::Platforms,
     receiver::{Receiver, State},
@@ -34,11 +33,11 @@ const PUSHES_MAX: usize = 5;
 /// Sends what the swarm lacks, and returns the texts of the configurations.
 pub async fn send_image(
     uploader: &Uploader,
-    image: &LocalImage,
+    image: &Image,
     platforms: &Platforms,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     // A remote engine would push to whatever listens on its own loopback address.
-    if let Some(engine) = LocalEngine::get().await
+    if let Some(engine) = local_engine().await
         && let Some(configs) = push(engine, uploader, image, platforms).await?
     {
         return Ok(configs);
@@ -52,29 +51,29 @@ pub async fn send_image(
 
 /// An image under a temporary name in the receiver's registry.
 struct Tagged<'e> {
-    engine: &'e LocalEngine,
+    engine: &'e Engine,
     repository: String,
     tag: String,
 }
 
 /// `None` if the engine cannot push here.
 async fn push(
-    engine: &LocalEngine,
+    engine: &Engine,
     uploader: &Uploader,
-    image: &LocalImage,
+    image: &Image,
     platforms: &Platforms,
 ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
     let Some((listener, port)) = listen().await else { return Ok(None) };
-    let missing = uploader.missing(image.layers()).await?;
+    let missing = uploader.missing(&image.root.layers).await?;
     let receiver = Arc::new(Receiver {
         uploader: uploader.clone(),
-        wants_all: image.has_classic_store()
-            && image.layers().iter().all(|it| missing.contains(it)),
+        wants_all: image.descriptor.is_none()
+            && image.root.layers.iter().all(|it| missing.contains(it)),
         missing,
         state: Default::default(),
         failed: Default::default(),
     });
-    if image.has_classic_store() {
+    if image.descriptor.is_none() {
         // There the ID is the digest of the configuration.
         receiver.state.lock().wanted.insert(image.id.clone(), String::new());
     }
@@ -90,7 +89,7 @@ async fn push(
     engine.tag(&image.id, &tagged.repository, &tagged.tag).await?;
     let push = push_until_complete(&receiver, &tagged, image, platforms);
     let (pushed, ()) = tokio::join!(push, temporary_tags::remove_stale(engine));
-    engine.untag(&format!("{}:{}", tagged.repository, tagged.tag)).await;
+    let _ = engine.untag(&format!("{}:{}", tagged.repository, tagged.tag)).await;
     pushed
 }
 
@@ -106,7 +105,7 @@ async fn listen() -> Option<(TcpListener, u16)> {
 async fn push_until_complete(
     receiver: &Receiver,
     tagged: &Tagged<'_>,
-    image: &LocalImage,
+    image: &Image,
     platforms: &Platforms,
 ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
     for _ in 0..PUSHES_MAX {
@@ -130,8 +129,8 @@ async fn push_until_complete(
         }
         // Docker has told the layers of an image with one platform, which saves a push.
         if let ([only], false) = (&manifests[..], wanted.is_empty()) {
-            let missing = receiver.uploader.missing(image.layers()).await?;
-            let layers = only.layers.iter().cloned().zip(image.layers().iter().cloned());
+            let missing = receiver.uploader.missing(&image.root.layers).await?;
+            let layers = only.layers.iter().cloned().zip(image.root.layers.iter().cloned());
             wanted.extend(layers.filter(|(_, layer)| missing.contains(layer)));
         }
         if wanted.is_empty() {
@@ -162,7 +161,7 @@ async fn push_once(receiver: &Receiver, tagged: &Tagged<'_>) -> Result<bool, Fai
         }
     };
     let has_pushed = tokio::select! {
-        has_pushed = tagged.engine.push(&tagged.repository, &tagged.tag) => has_pushed,
+        pushed = tagged.engine.push(&tagged.repository, &tagged.tag) => pushed.is_ok(),
         () = unreached => false,
     };
     let State { failure, .. } = &mut *receiver.state.lock();
@@ -171,10 +170,7 @@ async fn push_once(receiver: &Receiver, tagged: &Tagged<'_>) -> Result<bool, Fai
 
 /// Any user of this machine can reach the receiver, so only what the image's ID leads to counts.
 /// It is the digest of the top manifest, or in the classic store that of the configuration.
-fn manifests_of(
-    image: &LocalImage,
-    documents: &BTreeMap<String, Vec<u8>>,
-) -> Vec<manifest::Manifest> {
+fn manifests_of(image: &Image, documents: &BTreeMap<String, Vec<u8>>) -> Vec<manifest::Manifest> {
     let read = |text: &Vec<u8>| manifest::read(text, &|digest| documents.get(digest).cloned()).ok();
     documents.get(&image.id).and_then(read).unwrap_or_else(|| {
         let all = documents.values().filter_map(read).flatten();

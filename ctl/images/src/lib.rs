@@ -30,7 +30,7 @@ use skep_ctl_base::{errors::Failure, session::Session};
 pub use self::{
     docker::{Compose, pull},
     list::declared_volumes,
-    local_engine::LocalEngine,
+    local_engine::local_engine,
 };
 
 /// The commands of `skep image`.

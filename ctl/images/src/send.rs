@@ -4,15 +4,13 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skep_ctl_base::{connect::Connection, errors::Failure, output::bytes, wait::Wait};
+use skep_docker_client::Image;
 use skep_objects::images::swarm_images::repository;
 use skep_proto::skep::{PutSwarmImageRequest, SwarmImage};
 use tokio::time::sleep;
 use tonic::Code;
 
-use crate::{
-    archive::Archive, blocking, docker::LocalImage, engine, list, platforms::Platforms,
-    upload::Uploader,
-};
+use crate::{archive::Archive, blocking, engine, list, platforms::Platforms, upload::Uploader};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Layers of an archive that travel at a time.
@@ -20,7 +18,7 @@ const LAYERS_AT_ONCE: usize = 3;
 
 pub enum Source {
     /// Images of the engine, each for other platforms.
-    Engine(Vec<LocalImage>),
+    Engine(Vec<Image>),
     Archive(Archive),
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::local_engine::LocalEngine;
+use serde_json::json;
+use skep_docker_client::Engine;
 
 const PREFIX: &str = "skep-temporary-";
 /// A younger tag may belong to a command that still runs.
@@ -15,11 +16,12 @@ pub fn unique() -> String {
 }
 
 /// Removes the tags that interrupted commands have left. Each would keep a whole build on the disk.
-pub async fn remove_stale(engine: &LocalEngine) {
+pub async fn remove_stale(engine: &Engine) {
     let patterns = [format!("*:{PREFIX}*"), format!("*/*:{PREFIX}*")];
-    for name in engine.names(&patterns).await {
+    let images = engine.images(&json!({ "reference": patterns })).await.unwrap_or_default();
+    for name in images.into_iter().flat_map(|image| image.repo_tags) {
         if is_stale(&name, SystemTime::now()) {
-            engine.untag(&name).await;
+            let _ = engine.untag(&name).await;
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::inventory::is_skep;
 
 /// A container that ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Container {
+pub struct RunningContainer {
     /// The name of the container's task, such as `web.1`.
     pub name: String,
     pub node: String,
@@ -48,7 +48,7 @@ pub struct Container {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Baseline {
     /// The running containers, by task ID.
-    pub containers: BTreeMap<String, Container>,
+    pub containers: BTreeMap<String, RunningContainer>,
     /// Objects by kind and ID, such as `service 1f2…`, each with its name and all that was asked
     /// for.
     pub objects: BTreeMap<String, Value>,
@@ -185,11 +185,11 @@ fn only(mut object: Value, fields: &[&str]) -> Value {
     object
 }
 
-fn container(task: &Task, names: &Names) -> Container {
+fn container(task: &Task, names: &Names) -> RunningContainer {
     let status = task.status.clone().unwrap_or_default();
     let RuntimeStatus::Container(container) =
         status.runtime_status.unwrap_or(RuntimeStatus::Container(Default::default()));
-    Container {
+    RunningContainer {
         name: name(task, names),
         node: names.of(&task.node_id).to_owned(),
         container: container.container_id,
@@ -208,7 +208,7 @@ pub enum ContainerOutcome {
     /// The managers told it to stop.
     Stopped,
     /// The task has another container or process.
-    Replaced(Container),
+    Replaced(RunningContainer),
     /// The managers gave its task up with its node.
     Lost,
     /// The task was deleted, so the outcome is unknown.
@@ -232,7 +232,7 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
     let tasks: BTreeMap<&str, &Task> = now.tasks.iter().map(|t| (t.id.as_str(), t)).collect();
     for (id, container) in &before.containers {
         let outcome = outcome(container, tasks.get(id.as_str()).copied(), &now.names);
-        let Container { name, node, container: id, .. } = container;
+        let RunningContainer { name, node, container: id, .. } = container;
         let id = skep_ctl_base::output::short_id(id);
         let what = format!("container {id} of {name} on {node}");
         match outcome {
@@ -273,7 +273,7 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
     found
 }
 
-fn outcome(before: &Container, task: Option<&Task>, names: &Names) -> ContainerOutcome {
+fn outcome(before: &RunningContainer, task: Option<&Task>, names: &Names) -> ContainerOutcome {
     let Some(task) = task else { return ContainerOutcome::Unknown };
     let now = container(task, names);
     let status = task.status.clone().unwrap_or_default();

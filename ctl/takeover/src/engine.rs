@@ -1,12 +1,10 @@
 //! The Docker Engine of this machine, asked through its socket: it knows the swarm's managers and
 //! the token that lets others in, and can remove a node that has left.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
-use hyper::Method;
-use serde_json::Value;
 use skep_ctl_base::errors::{Failure, one_line};
-use skep_ctl_operations::machine::engine::request;
+use skep_docker_client::{Engine, EngineError, Swarm};
 use zeroize::Zeroizing;
 
 /// The addresses and the token that are needed to join a swarm as a manager.
@@ -17,34 +15,28 @@ pub struct Invitation {
 
 /// Asks the engine at `socket` for what is needed to join its swarm.
 pub async fn invitation(socket: &Path) -> Result<Invitation, Failure> {
-    let info = ask(socket, Method::GET, "/info").await?;
-    let swarm = &info["Swarm"];
-    if swarm["ControlAvailable"] != true {
+    let engine = Engine::new(socket).within(Duration::MAX);
+    let swarm = engine.info().await.map_err(failed(socket))?.swarm;
+    if !swarm.control_available {
         return Err(Failure::Invalid(format!(
             "the Docker Engine at {} is not a swarm manager; run this on a manager, or set --join and --token",
             socket.display()
         )));
     }
-    let managers = swarm["RemoteManagers"].as_array().into_iter().flatten();
-    let managers = managers.filter_map(|m| m["Addr"].as_str().map(str::to_owned)).collect();
-    let answer = ask(socket, Method::GET, "/swarm").await?;
-    let token = answer["JoinTokens"]["Manager"].as_str().unwrap_or_default().to_owned();
-    Ok(Invitation { managers, token: Zeroizing::new(token) })
+    let managers = swarm.remote_managers.into_iter().map(|manager| manager.addr).collect();
+    let tokens = engine.get::<Swarm>("/swarm").await.map_err(failed(socket))?.join_tokens;
+    Ok(Invitation { managers, token: Zeroizing::new(tokens.manager) })
 }
 
 /// Removes a node object, although the node may seem to be up.
 pub async fn remove_node(socket: &Path, id: &str) -> Result<(), Failure> {
-    ask(socket, Method::DELETE, &format!("/nodes/{id}?force=true")).await.map(drop)
+    let engine = Engine::new(socket).within(Duration::MAX);
+    engine.delete(&format!("/nodes/{id}?force=true")).await.map_err(failed(socket))
 }
 
-/// Sends a request without a body.
-pub async fn ask(socket: &Path, method: Method, path: &str) -> Result<Value, Failure> {
-    let answer = request(socket, method, path).await.map_err(|why| {
-        let socket = socket.display();
-        Failure::Invalid(format!(
-            "cannot reach the Docker Engine at {socket}: {}",
-            one_line(&why.to_string())
-        ))
-    })?;
-    Ok(serde_json::from_slice(&answer).unwrap_or_default())
+fn failed(socket: &Path) -> impl Fn(EngineError) -> Failure {
+    move |error| {
+        let (socket, cause) = (socket.display(), one_line(error.cause()));
+        Failure::Invalid(format!("cannot reach the Docker Engine at {socket}: {cause}"))
+    }
 }

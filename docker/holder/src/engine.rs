@@ -1,15 +1,19 @@
 //! Blocking requests to the engine. They use HTTP/1.0, so each body ends with its connection.
 
 use std::{
-    io::{self, BufRead, BufReader, ErrorKind, Write as _},
+    io::{self, BufRead, BufReader, ErrorKind, Read, Write as _},
     os::unix::net::UnixStream,
-    path::Path,
+    path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-
-use crate::text;
+use skep_docker_types::{
+    ContainerSummary, Message,
+    holder::{FILES, MOUNT_FOLDER},
+};
 
 /// The body of a response.
 pub type Body = BufReader<UnixStream>;
@@ -18,6 +22,12 @@ pub type Body = BufReader<UnixStream>;
 pub struct Engine<'s>(pub &'s Path);
 
 impl Engine<'_> {
+    /// The engine, as a holder reaches it.
+    pub fn mounted() -> Engine<'static> {
+        static SOCKET: LazyLock<PathBuf> = LazyLock::new(|| Path::new(MOUNT_FOLDER).join(FILES[1]));
+        Engine(&SOCKET)
+    }
+
     /// Sends a request such as `GET /info`, and returns when the head of the response has arrived.
     /// The status 404 becomes the error `NotFound`.
     pub fn open(self, request: &str, body: &Value) -> io::Result<Body> {
@@ -30,8 +40,8 @@ impl Engine<'_> {
     }
 
     /// Sends a request, and parses the response.
-    pub fn ask(self, request: &str, body: &Value) -> io::Result<Value> {
-        Ok(serde_json::from_reader(self.open(request, body)?)?)
+    pub fn ask<T: DeserializeOwned>(self, request: &str, body: &Value) -> io::Result<T> {
+        parse(self.open(request, body)?)
     }
 
     /// Sends a request whose response has no body.
@@ -39,12 +49,12 @@ impl Engine<'_> {
         self.open(request, &Value::Null).map(drop)
     }
 
-    pub fn inspect(self, id: &str) -> io::Result<Value> {
+    pub fn inspect<T: DeserializeOwned>(self, id: &str) -> io::Result<T> {
         self.ask(&format!("GET /containers/{id}/json"), &Value::Null)
     }
 
     /// Lists the containers that pass these filters, in any state.
-    pub fn containers(self, filters: &Value) -> io::Result<Value> {
+    pub fn containers(self, filters: &Value) -> io::Result<Vec<ContainerSummary>> {
         self.ask(&format!("GET /containers/json?all=1&filters={}", encoded(filters)), &Value::Null)
     }
 }
@@ -63,8 +73,13 @@ fn skip_head<R: BufRead>(mut response: R) -> io::Result<R> {
         Some(404) => ErrorKind::NotFound,
         _ => ErrorKind::Other,
     };
-    let error: Value = serde_json::from_reader(response)?;
-    Err(io::Error::new(kind, text(&error["message"])))
+    Err(io::Error::new(kind, parse::<Message>(response)?.message))
+}
+
+/// Parses JSON by way of a `Value`, so that the program has only one parser for each type.
+pub fn parse<T: DeserializeOwned>(mut json: impl Read) -> io::Result<T> {
+    let value: Value = serde_json::from_reader(&mut json as &mut dyn Read)?;
+    Ok(T::deserialize(&value)?)
 }
 
 /// Encodes filters for a query.

@@ -12,11 +12,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use skep_docker_types::{Container, SERVICE_ID_LABEL, Top, holder::HolderPlan};
 
-use crate::{
-    RUN_MOUNT, SOCKET_MOUNT, config, engine::Engine, folder::create_private, items, log, text,
-};
+use crate::{RUN_MOUNT, config, engine::Engine, folder::create_private, log};
 
 /// The folder below `/run` with a file for each service that has had a full tunnel.
 pub const TUNNELS: &str = "skep/held/tunnels";
@@ -111,12 +110,18 @@ pub struct Expectation {
 }
 
 impl Expectation {
-    pub fn new(holder: &Value, plan: &Value, id: &str, has_health_check: bool) -> Expectation {
-        let service = text(&holder["Config"]["Labels"]["com.docker.swarm.service.id"]);
-        let settings =
-            [&holder["Config"]["Env"], &plan["Config"]["Entrypoint"], &plan["Config"]["Cmd"]];
+    pub fn new(
+        holder: &Container,
+        plan: &HolderPlan,
+        id: &str,
+        has_health_check: bool,
+    ) -> Expectation {
+        let service = holder.label(SERVICE_ID_LABEL).unwrap_or_default();
+        // The hash is stored, so its input keeps the form that the engine's JSON has.
+        let process = plan.typed_config();
+        let settings = [&holder.config.env, &process.entrypoint, &process.cmd];
         let mut hasher = DefaultHasher::new();
-        settings.map(Value::to_string).hash(&mut hasher);
+        settings.map(|it| json!((!it.is_empty()).then_some(it)).to_string()).hash(&mut hasher);
         let is_wireguard = config::has_wg_quick_sysctl(holder);
         Expectation {
             container_id: id.to_owned(),
@@ -159,10 +164,10 @@ impl Expectation {
             return;
         }
         let request = format!("GET /containers/{}/top", self.container_id);
-        let found = match Engine(Path::new(SOCKET_MOUNT)).ask(&request, &Value::Null) {
+        let found = match Engine::mounted().ask::<Top>(&request, &Value::Null) {
             Ok(table) => {
-                let commands = items(&table["Processes"]).iter().filter_map(|it| items(it).last());
-                Processes::of(&Vec::from_iter(commands.map(text)))
+                let commands = table.processes.iter().filter_map(|row| row.last());
+                Processes::of(&Vec::from_iter(commands.map(String::as_str)))
             }
             Err(error) => {
                 if self.processes != Processes::Client {

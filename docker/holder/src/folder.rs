@@ -12,7 +12,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{RUN_MOUNT, items, text};
+use crate::RUN_MOUNT;
 
 /// The folders of all tasks, below `/run`.
 pub const TASKS: &str = "skep/held/tasks";
@@ -42,16 +42,16 @@ impl Folder {
     }
 
     /// Copies these files of the holder, and returns the mounts for the real container.
-    pub fn copy(&self, paths: &Value) -> io::Result<Vec<Value>> {
-        let copy = |(number, path): (usize, &Value)| {
+    pub fn copy(&self, paths: &[String]) -> io::Result<Vec<Value>> {
+        let copy = |(number, path): (usize, &String)| {
             let [copy, on_host] =
                 [RUN_MOUNT, "/run"].map(|run| path_in(run, &self.task_id).join(number.to_string()));
-            let original = fs::metadata(text(path))?;
-            fs::copy(text(path), &copy)?;
+            let original = fs::metadata(path)?;
+            fs::copy(path, &copy)?;
             chown(&copy, Some(original.uid()), Some(original.gid()))?;
             Ok(json!({ "Type": "bind", "Source": on_host, "Target": path, "ReadOnly": true }))
         };
-        items(paths).iter().enumerate().map(copy).collect()
+        paths.iter().enumerate().map(copy).collect()
     }
 
     /// Lets the health check succeed.

@@ -14,7 +14,8 @@ use std::{
 };
 
 use crate::{
-    RUN_MOUNT, SOCKET_MOUNT,
+    RUN_MOUNT,
+    engine::Engine,
     expectation::Expectation,
     guests::Guests,
     log,
@@ -106,7 +107,7 @@ impl KillSwitch {
         log("the tunnel is gone, so the guests stop until it is back");
         self.guests.dismiss();
         // The holder of a guest may have been killed.
-        remove_orphans(Path::new(SOCKET_MOUNT), Path::new(RUN_MOUNT))?;
+        remove_orphans(Engine::mounted().0, Path::new(RUN_MOUNT))?;
         self.unblock();
         Ok(())
     }

@@ -13,6 +13,6 @@ fn main() -> ExitCode {
     };
     ExitCode::from(result.unwrap_or_else(|error| {
         skep_holder::log(error);
-        skep_holder::EXIT_NOT_STARTED
+        skep_docker_types::holder::EXIT_NOT_STARTED
     }))
 }

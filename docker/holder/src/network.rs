@@ -3,9 +3,9 @@
 use std::{fs, io};
 
 use rustix::net::{AddressFamily, SocketType, netdevice::name_to_index, socket};
-use serde_json::Value;
+use skep_docker_types::Container;
 
-use crate::{netlink, text};
+use crate::netlink;
 
 /// From the kernel's headers for links.
 const RTM_SETLINK: u16 = 19;
@@ -19,7 +19,7 @@ pub struct Interfaces(Vec<u32>);
 impl Interfaces {
     /// Must be called before the real container starts. Returns `None` unless the `holder` has
     /// addresses of its own, and so is not on the host's network.
-    pub fn of(holder: &Value) -> io::Result<Option<Interfaces>> {
+    pub fn of(holder: &Container) -> io::Result<Option<Interfaces>> {
         if !has_own_network(holder) {
             return Ok(None);
         }
@@ -46,27 +46,7 @@ impl Interfaces {
     }
 }
 
-fn has_own_network(holder: &Value) -> bool {
-    let mut networks = holder["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
-    holder["HostConfig"]["NetworkMode"] != "host"
-        && networks.any(|(_, network)| !text(&network["IPAddress"]).is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_network_of_the_host_is_never_taken_down() {
-        let holder = |mode: &str, address: &str| {
-            let networks = json!({ "Networks": { "any": { "IPAddress": address } } });
-            json!({ "HostConfig": { "NetworkMode": mode }, "NetworkSettings": networks })
-        };
-
-        assert!(has_own_network(&holder("default", "10.0.1.3")));
-        assert!(Interfaces::of(&holder("host", "10.0.1.3")).unwrap().is_none());
-        assert!(Interfaces::of(&holder("default", "")).unwrap().is_none());
-    }
+fn has_own_network(holder: &Container) -> bool {
+    let mut endpoints = holder.network_settings.networks.values();
+    holder.host_config.network_mode != "host" && endpoints.any(|it| !it.ip_address.is_empty())
 }

@@ -9,8 +9,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use skep_docker_types::{TASK_LABEL, holder::HELD_BY_LABEL};
 
-use crate::{HELD_BY_LABEL, TASK_LABEL, engine::Engine, folder::TASKS, items, text};
+use crate::{engine::Engine, folder::TASKS};
 
 /// Stops and removes the real containers whose holders do not run, and deletes their copies of
 /// secrets below `run`. Returns their names when they are gone. Blocks.
@@ -19,20 +20,17 @@ pub fn remove_orphans(socket: &Path, run: &Path) -> io::Result<Vec<String>> {
     // A holder runs before it creates anything, so what it has created is listed first.
     let folders = Vec::from_iter(fs::read_dir(run.join(TASKS)).into_iter().flatten().flatten());
     let held = engine.containers(&json!({ "label": [HELD_BY_LABEL, TASK_LABEL] }))?;
-    if folders.is_empty() && items(&held).is_empty() {
+    if folders.is_empty() && held.is_empty() {
         return Ok(Vec::new());
     }
     let running = json!({ "label": [TASK_LABEL], "status": ["running", "paused"] });
     let running = engine.containers(&running)?;
-    let has_holder = |task_id: &str| {
-        let mut labels = items(&running).iter().map(|container| &container["Labels"]);
-        labels.any(|labels| labels[TASK_LABEL] == task_id && labels[HELD_BY_LABEL].is_null())
-    };
+    let has_holder =
+        |task_id: &str| running.iter().any(|it| it.task_id() == Some(task_id) && !it.is_real());
 
-    let is_orphan = |container: &&Value| !has_holder(text(&container["Labels"][TASK_LABEL]));
-    let orphans = Vec::from_iter(items(&held).iter().filter(is_orphan));
+    let orphans = Vec::from_iter(held.iter().filter(|it| !it.task_id().is_some_and(has_holder)));
     thread::scope(|scope| {
-        let removals = orphans.iter().map(|it| scope.spawn(|| remove(engine, text(&it["Id"]))));
+        let removals = orphans.iter().map(|it| scope.spawn(|| remove(engine, &it.id)));
         let mut results = Vec::from_iter(removals).into_iter().map(|removal| removal.join());
         results.try_for_each(|result| result.unwrap_or(Err(ErrorKind::Other.into())))
     })?;
@@ -40,8 +38,8 @@ pub fn remove_orphans(socket: &Path, run: &Path) -> io::Result<Vec<String>> {
     for folder in folders.iter().filter(|it| !has_holder(&it.file_name().to_string_lossy())) {
         unless_gone(fs::remove_dir_all(folder.path()))?;
     }
-    let stopped = orphans.iter().filter(|container| container["State"] == "running");
-    Ok(stopped.map(|it| text(&it["Names"][0]).trim_start_matches('/').to_owned()).collect())
+    let stopped = orphans.iter().filter(|container| container.state == "running");
+    Ok(stopped.map(|it| it.name().to_owned()).collect())
 }
 
 /// Stops a container with its own signal and grace period, and waits until it is removed.

@@ -8,6 +8,7 @@ use std::{
 
 use rustix::termios::{self, OptionalActions};
 use serde_json::Value;
+use skep_docker_types::Config;
 
 use crate::engine::{Body, Engine};
 
@@ -15,8 +16,8 @@ use crate::engine::{Body, Engine};
 const STDERR: u8 = 2;
 
 /// Attaches to a container before its start. The returned thread ends after the last output.
-pub fn attach(engine: Engine, id: &str, config: &Value) -> io::Result<JoinHandle<()>> {
-    let (has_input, has_terminal) = (config["OpenStdin"] == true, config["Tty"] == true);
+pub fn attach(engine: Engine, id: &str, config: &Config) -> io::Result<JoinHandle<()>> {
+    let (has_input, has_terminal) = (config.open_stdin, config.tty);
     let request =
         format!("POST /containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={has_input}");
     let mut output = engine.open(&request, &Value::Null)?;

@@ -11,18 +11,21 @@ use std::{
 
 use nix::sys::signal::{SigSet, Signal};
 use serde_json::{Value, json};
+use skep_docker_types::{
+    Container, ContainerSettings, Created, Exit, TASK_LABEL,
+    holder::{self, HolderPlan},
+};
 
 use crate::{
-    HELD_BY_LABEL, PLAN_LABEL, RUN_MOUNT, SOCKET_MOUNT, TASK_LABEL, config,
-    engine::{Engine, encoded},
+    RUN_MOUNT, config,
+    engine::{Engine, encoded, parse},
     expectation::Expectation,
     folder::Folder,
     guests::{Guests, Lease},
-    items,
     kill_switch::KillSwitch,
     log,
     network::Interfaces,
-    orphans, remove_orphans, streams, text,
+    orphans, remove_orphans, streams,
 };
 
 /// The task of a guest stays for this long without its owner. After that it fails, and so is no
@@ -58,17 +61,14 @@ enum Reason {
 
 struct Holder {
     /// The engine's description of the holder's container.
-    own: Value,
-    plan: Value,
+    own: Container,
+    settings: ContainerSettings,
+    plan: HolderPlan,
     folder: Folder,
     /// `None` on the network of the host.
     interfaces: Option<Interfaces>,
     sender: Sender<Event>,
     events: Receiver<Event>,
-}
-
-fn engine() -> Engine<'static> {
-    Engine(Path::new(SOCKET_MOUNT))
 }
 
 /// Runs the real container of this task until it ends, and returns the task's exit code.
@@ -77,10 +77,11 @@ pub fn hold(task_id: &str) -> io::Result<u8> {
     follow_signals(sender.clone())?;
 
     let own = own_container(task_id)?;
-    let plan = serde_json::from_str(text(&own["Config"]["Labels"][PLAN_LABEL]))?;
-    remove_orphans(engine().0, Path::new(RUN_MOUNT))?;
+    let settings = Engine::mounted().inspect(&own.id)?;
+    let plan = parse(own.label(holder::LABEL).unwrap_or_default().as_bytes())?;
+    remove_orphans(Engine::mounted().0, Path::new(RUN_MOUNT))?;
     let (folder, interfaces) = (Folder::create(task_id)?, Interfaces::of(&own)?);
-    Holder { own, plan, folder, interfaces, sender, events }.run()
+    Holder { own, settings, plan, folder, interfaces, sender, events }.run()
 }
 
 /// Must be called before any other thread starts, because threads inherit the blocked signals.
@@ -98,18 +99,19 @@ fn follow_signals(sender: Sender<Event>) -> io::Result<()> {
 }
 
 /// The engine answers the inspection only when it has recorded the holder as running.
-fn own_container(task_id: &str) -> io::Result<Value> {
-    let all = engine().containers(&json!({ "label": [format!("{TASK_LABEL}={task_id}")] }))?;
-    let own = items(&all).iter().find(|container| container["Labels"][HELD_BY_LABEL].is_null());
-    engine().inspect(text(&own.ok_or(io::Error::other("the engine lacks this task"))?["Id"]))
+fn own_container(task_id: &str) -> io::Result<Container> {
+    let all =
+        Engine::mounted().containers(&json!({ "label": [format!("{TASK_LABEL}={task_id}")] }))?;
+    let own = all.iter().find(|container| !container.is_real());
+    Engine::mounted().inspect(&own.ok_or(io::Error::other("the engine lacks this task"))?.id)
 }
 
 impl Holder {
     fn run(&self) -> io::Result<u8> {
-        let files = self.folder.copy(&self.plan["Files"])?;
+        let files = self.folder.copy(&self.plan.files)?;
         let mut deadline = None;
         loop {
-            let lease = match self.plan["NetworkOf"].as_str() {
+            let lease = match &self.plan.network_of {
                 Some(owner) => match wait_for_owner(owner, deadline, &self.events, Lease::request)?
                 {
                     Some(lease) => Some(lease),
@@ -118,30 +120,26 @@ impl Holder {
                 None => None,
             };
             let owner_id = lease.as_ref().map(|lease| lease.owner_id.as_str());
-            let id = self.create(&config::of_real(&self.own, &self.plan, owner_id, &files))?;
+            let config = config::of_real((&self.own, &self.settings), &self.plan, owner_id, &files);
+            let create = format!("POST /containers/create?name={}.app", self.own.name());
+            let Created { id } = Engine::mounted().ask(&create, &config)?;
             let ended = self.supervise(&id, lease.as_ref());
             drop(lease);
 
             match ended? {
                 (code, None | Some(Reason::Asked)) => return Ok(code),
-                (_, Some(Reason::OwnerEnded)) if self.plan["IsJob"] != true => {}
+                (_, Some(Reason::OwnerEnded)) if !self.plan.is_job => {}
                 (code, Some(_)) => return Ok(code.max(1)),
             }
-            orphans::remove(engine(), &id)?;
+            orphans::remove(Engine::mounted(), &id)?;
             deadline = Some(Instant::now() + OWNER_TIMEOUT);
         }
     }
 
-    fn create(&self, config: &Value) -> io::Result<String> {
-        let name = text(&self.own["Name"]).trim_start_matches('/');
-        let created = engine().ask(&format!("POST /containers/create?name={name}.app"), config)?;
-        Ok(text(&created["Id"]).to_owned())
-    }
-
     /// Starts the container, and returns its exit code and why it was stopped.
     fn supervise(&self, id: &str, lease: Option<&Lease>) -> io::Result<(u8, Option<Reason>)> {
-        let output = streams::attach(engine(), id, &self.own["Config"])?;
-        let has_check = config::has_health_check(&engine().inspect(id)?);
+        let output = streams::attach(Engine::mounted(), id, &self.own.config)?;
+        let has_check = config::has_health_check(&Engine::mounted().inspect(id)?);
         self.start(id, lease, has_check)?;
 
         let (guests, mut reason, mut is_healthy) = (Guests::default(), None, false);
@@ -149,7 +147,7 @@ impl Holder {
             let to_stop = match self.events.recv().map_err(io::Error::other)? {
                 Event::Stop => Reason::Asked,
                 Event::Resize => {
-                    streams::resize(engine(), id);
+                    streams::resize(Engine::mounted(), id);
                     continue;
                 }
                 Event::Of(earlier, _) if earlier != id => continue,
@@ -166,7 +164,7 @@ impl Holder {
                 Event::Of(_, Change::Healthy) => {
                     is_healthy = true;
                     self.folder.report_healthy()?;
-                    if self.plan["IsJob"] != true {
+                    if !self.plan.is_job {
                         self.admit(&guests, id, has_check)?;
                     }
                     continue;
@@ -180,7 +178,7 @@ impl Holder {
                     Reason::Unhealthy
                 }
                 // Without a next task, this one may still connect again.
-                Event::Of(_, Change::TunnelLost) if self.plan["IsRestarted"] != true => continue,
+                Event::Of(_, Change::TunnelLost) if !self.plan.is_restarted => continue,
                 Event::Of(_, Change::TunnelLost) => {
                     log(
                         "the container is unhealthy: its tunnel has not come back, or is not protected",
@@ -188,7 +186,7 @@ impl Holder {
                     Reason::Unhealthy
                 }
                 Event::Of(_, Change::OwnerEnded) => {
-                    let owner = text(&self.plan["NetworkOf"]);
+                    let owner = self.plan.network_of.as_deref().unwrap_or_default();
                     log(format_args!("stopping, because {owner} stops or has lost its tunnel"));
                     Reason::OwnerEnded
                 }
@@ -206,7 +204,7 @@ impl Holder {
         let switch =
             self.interfaces.clone().map(|it| KillSwitch::new(it, guests.clone(), expectation));
         let report = self.reporter(id);
-        guests.admit(text(&self.plan["Service"]), id, move || {
+        guests.admit(&self.plan.service, id, move || {
             if let Some(switch) = switch {
                 switch.start(move || report(Change::TunnelLost));
             }
@@ -216,22 +214,22 @@ impl Holder {
     /// Subscribes to the changes of the container, and then starts it.
     fn start(&self, id: &str, lease: Option<&Lease>, has_check: bool) -> io::Result<()> {
         let request = format!("POST /containers/{id}/wait?condition=next-exit");
-        let (exit, report) = (engine().open(&request, &Value::Null)?, self.reporter(id));
+        let (exit, report) = (Engine::mounted().open(&request, &Value::Null)?, self.reporter(id));
         thread::spawn(move || {
-            let exit = serde_json::from_reader::<_, Value>(exit).ok();
-            let code = exit.and_then(|exit| exit["StatusCode"].as_i64());
+            let code = parse::<Exit>(exit).ok().and_then(|exit| exit.status_code);
             let code = code.map(|code| u8::try_from(code).unwrap_or(u8::MAX));
             report(Change::Exited(code.ok_or(io::Error::other("the engine has stopped"))));
         });
 
         // With `since`, no event is lost before the engine has set the subscription up.
         let filters = encoded(&json!({ "container": [id], "event": ["health_status", "oom"] }));
-        let events =
-            engine().open(&format!("GET /events?since=1&filters={filters}"), &Value::Null)?;
+        let events = Engine::mounted()
+            .open(&format!("GET /events?since=1&filters={filters}"), &Value::Null)?;
         let report = self.reporter(id);
         thread::spawn(move || {
             for line in events.lines().map_while(Result::ok) {
-                match text(&serde_json::from_str::<Value>(&line).unwrap_or_default()["Action"]) {
+                let event: skep_docker_types::Event = parse(line.as_bytes()).unwrap_or_default();
+                match event.action.as_str() {
                     "health_status: healthy" => report(Change::Healthy),
                     "health_status: unhealthy" => report(Change::Unhealthy),
                     "oom" => report(Change::OutOfMemory),
@@ -244,8 +242,8 @@ impl Holder {
             let report = self.reporter(id);
             lease.on_end(move || report(Change::OwnerEnded))?;
         }
-        engine().act(&format!("POST /containers/{id}/start"))?;
-        streams::resize(engine(), id);
+        Engine::mounted().act(&format!("POST /containers/{id}/start"))?;
+        streams::resize(Engine::mounted(), id);
         if !has_check {
             self.reporter(id)(Change::Healthy);
         }
@@ -258,10 +256,10 @@ impl Holder {
         thread::spawn(move || {
             guests.dismiss();
             // The holder of a guest may have been killed.
-            if let Err(error) = remove_orphans(engine().0, Path::new(RUN_MOUNT)) {
+            if let Err(error) = remove_orphans(Engine::mounted().0, Path::new(RUN_MOUNT)) {
                 log(format_args!("cannot remove the containers of killed holders: {error}"));
             }
-            if let Err(error) = engine().act(&request) {
+            if let Err(error) = Engine::mounted().act(&request) {
                 log(format_args!("cannot stop the container: {error}"));
             }
         });
@@ -304,10 +302,10 @@ fn wait_for_owner(
 
 /// Returns the output of the container's last health check, as one line.
 fn last_check(id: &str) -> String {
-    let container = engine().inspect(id).unwrap_or_default();
-    let last = items(&container["State"]["Health"]["Log"]).last().unwrap_or(&Value::Null);
-    let output = Vec::from_iter(text(&last["Output"]).split_whitespace()).join(" ");
-    format!("its check has exited with code {}. {output}", last["ExitCode"]).trim_end().to_owned()
+    let container: Container = Engine::mounted().inspect(id).unwrap_or_default();
+    let last = container.state.last_check().cloned().unwrap_or_default();
+    let output = Vec::from_iter(last.output.split_whitespace()).join(" ");
+    format!("its check has exited with code {}. {output}", last.exit_code).trim_end().to_owned()
 }
 
 #[cfg(test)]

@@ -8,16 +8,13 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::Value;
-use skep_engine_api::server::{
-    engine::{Engine, get, post},
-    error::ApiError,
-};
+use serde_json::json;
+use skep_docker_client::{Container, Engine, EngineError, NetworkSettings};
 use skep_node::daemon::{Daemon, State};
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
-use crate::{containers::checked_id, local_engine::unit, pace::Pace, socket_mounts::TASK_LABEL};
+use crate::{local_engine::unit, pace::Pace};
 
 /// The interval between searches while containers change, or while one waits for the swarm.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -25,8 +22,6 @@ const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The engine waits 20 s for each network of a container.
 const START_TIMEOUT: Duration = Duration::from_secs(2 * 60);
-/// The query has the filter `{"status":["exited"]}`.
-const EXITED_PATH: &str = "/containers/json?all=1&filters=%7B%22status%22%3A%5B%22exited%22%5D%7D";
 /// The length of the ID of a network of one engine. The swarm's IDs are shorter.
 const LOCAL_ID_CHARS: usize = 64;
 /// Parts of the engine's errors for a start without a network of the swarm, in lower case. The
@@ -80,16 +75,18 @@ async fn start_failed(engine: &Engine) -> bool {
     join_all(failed.iter().map(|container| start(engine, container))).await.iter().all(|&ok| ok)
 }
 
-async fn find_failed(engine: &Engine) -> Result<Vec<Value>, ApiError> {
+async fn find_failed(engine: &Engine) -> Result<Vec<Container>, EngineError> {
     let mut failed = Vec::new();
-    for listed in engine.ask(get(EXITED_PATH)).await?.as_array().into_iter().flatten() {
-        let may_need_swarm = is_on_swarm_network(listed) || owner_id(listed).is_some();
-        if !may_need_swarm || listed["Labels"][TASK_LABEL].is_string() {
+    for listed in engine.containers(&json!({ "status": ["exited"] })).await? {
+        let may_need_swarm =
+            has_swarm_network(&listed.network_settings) || listed.network_owner().is_some();
+        if !may_need_swarm || listed.is_task() {
             continue;
         }
-        let Some(container) = inspect(engine, text(&listed["Id"])).await else { continue };
-        let owner = match owner_id(&container) {
-            Some(id) => inspect(engine, id).await,
+        // It may have been removed meanwhile.
+        let Ok(container) = engine.container(&listed.id).await else { continue };
+        let owner = match container.network_owner() {
+            Some(id) => engine.container(id).await.ok(),
             None => None,
         };
         if needs_start(&container, owner.as_ref()) {
@@ -99,66 +96,53 @@ async fn find_failed(engine: &Engine) -> Result<Vec<Value>, ApiError> {
     Ok(failed)
 }
 
-/// Returns `None` if the container was removed meanwhile.
-async fn inspect(engine: &Engine, id: &str) -> Option<Value> {
-    engine.ask(get(&format!("/containers/{}/json", checked_id(id).ok()?))).await.ok()
-}
-
 /// Returns whether the container's restart policy asks for a start, and the last one has failed for
 /// lack of a network of the swarm. `owner` is the container whose network it joins.
-fn needs_start(container: &Value, owner: Option<&Value>) -> bool {
-    let policy = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
-    if matches!(policy, "" | "no") || container["State"]["Status"] != "exited" {
+fn needs_start(container: &Container, owner: Option<&Container>) -> bool {
+    let policy = container.host_config.restart_policy.name.as_str();
+    if matches!(policy, "" | "no") || container.state.status != "exited" {
         return false;
     }
 
     // The engine clears the error when a container starts, so one that was stopped has none.
-    let error = text(&container["State"]["Error"]).to_lowercase();
+    let error = container.state.error.to_lowercase();
     match owner {
         // At a boot, the engine starts the containers on networks of the swarm after all others.
         Some(owner) => {
             error.contains(OWNER_ERROR)
-                && owner["State"]["Status"] == "running"
-                && is_on_swarm_network(owner)
+                && owner.state.status == "running"
+                && has_swarm_network(&owner.network_settings)
         }
         None => {
-            is_on_swarm_network(container) && NETWORK_ERRORS.iter().any(|it| error.contains(it))
+            has_swarm_network(&container.network_settings)
+                && NETWORK_ERRORS.iter().any(|it| error.contains(it))
         }
     }
 }
 
 /// Returns whether the container has started.
-async fn start(engine: &Engine, container: &Value) -> bool {
-    let name = text(&container["Name"]).trim_start_matches('/');
-    let Ok(id) = checked_id(text(&container["Id"])) else { return true };
-    match engine.call(post(&format!("/containers/{id}/start"), &Value::Null), START_TIMEOUT).await {
-        Ok(_) => info!(container = name, "started a container that had waited for the swarm"),
-        // Somebody else has started it.
-        Err(error) if error.status().is_redirection() => {}
+async fn start(engine: &Engine, container: &Container) -> bool {
+    let (name, started) =
+        (container.name(), engine.within(START_TIMEOUT).act(&container.id, "start").await);
+    match &started {
+        Ok(()) => info!(container = name, "started a container that had waited for the swarm"),
         Err(error) => {
-            warn!(container = name, %error, "cannot start a container on a network of the swarm");
-            return false;
+            warn!(container = name, %error, "cannot start a container on a network of the swarm")
         }
     }
-    true
+    started.is_ok()
 }
 
-fn is_on_swarm_network(container: &Value) -> bool {
-    let mut endpoints = container["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
-    endpoints.any(|(_, endpoint)| (1..LOCAL_ID_CHARS).contains(&text(&endpoint["NetworkID"]).len()))
-}
-
-/// Returns the ID of the container whose network this one joins.
-fn owner_id(container: &Value) -> Option<&str> {
-    text(&container["HostConfig"]["NetworkMode"]).strip_prefix("container:")
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+fn has_swarm_network(settings: &NetworkSettings) -> bool {
+    settings.networks.values().any(|it| (1..LOCAL_ID_CHARS).contains(&it.network_id.len()))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+    use skep_docker_client::TASK_LABEL;
+    use skep_docker_client::typed;
+
     use serde_json::json;
 
     use super::*;
@@ -195,7 +179,7 @@ mod tests {
             ("exited", "always", local_id, TIMED_OUT, false),
         ] {
             let container = container(status, policy, network_id, error);
-            assert_eq!(needs_start(&container, None), expected, "{container}");
+            assert_eq!(needs_start(&typed(&container), None), expected, "{container}");
         }
     }
 
@@ -205,10 +189,10 @@ mod tests {
         let guest = |error| container("exited", "always", "", error);
         let owner = |status, network_id| container(status, "always", network_id, "");
 
-        assert!(needs_start(&guest(error), Some(&owner("running", SWARM_ID))));
-        assert!(!needs_start(&guest(""), Some(&owner("running", SWARM_ID))));
-        assert!(!needs_start(&guest(error), Some(&owner("exited", SWARM_ID))));
-        assert!(!needs_start(&guest(error), Some(&owner("running", ""))));
+        assert!(needs_start(&typed(&guest(error)), Some(&typed(&owner("running", SWARM_ID)))));
+        assert!(!needs_start(&typed(&guest("")), Some(&typed(&owner("running", SWARM_ID)))));
+        assert!(!needs_start(&typed(&guest(error)), Some(&typed(&owner("exited", SWARM_ID)))));
+        assert!(!needs_start(&typed(&guest(error)), Some(&typed(&owner("running", "")))));
     }
 
     #[tokio::test]
@@ -218,8 +202,12 @@ mod tests {
         {
             let fake = FakeEngine::by_uri(move |_, uri| {
                 let mut container = container("exited", "always", SWARM_ID, TIMED_OUT);
-                container["Labels"] = json!({ TASK_LABEL: is_task.then_some("task") });
-                if uri.path() == "/containers/json" { json!([container]) } else { container }
+                if uri.path() != "/containers/json" {
+                    return container;
+                }
+                container["State"] = "exited".into();
+                container["Labels"] = json!(is_task.then(|| json!({ TASK_LABEL: "task" })));
+                json!([container])
             });
             Systemd { is_engine_stopped, ..fake.systemd() }.install();
 

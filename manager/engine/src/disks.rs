@@ -5,11 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
-use skep_engine_api::server::{
-    engine::{Engine, get},
-    error::ApiError,
-};
+use skep_docker_client::{Engine, EngineError, Info};
 use skep_host::spawn_blocking;
 use skep_proto::skep::DiskSpace;
 use tokio::net::UnixStream;
@@ -30,20 +26,20 @@ pub struct Folders {
 }
 
 impl Folders {
-    pub async fn of(engine: &Engine) -> Result<Folders, ApiError> {
-        let info = engine.ask(get("/info")).await?;
-        let data = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or_default());
-        let mut status = info["DriverStatus"].as_array().into_iter().flatten();
-        let is_containerd = status.any(|row| row[1] == "io.containerd.snapshotter.v1");
+    pub async fn of(engine: &Engine) -> Result<Folders, EngineError> {
+        let info = engine.info().await?;
+        let is_containerd =
+            info.driver_status.iter().flatten().any(|it| it == "io.containerd.snapshotter.v1");
         let images = if is_containerd { containerd_root(&info).await } else { None };
+        let data = info.docker_root_dir;
         Ok(Folders { images: images.unwrap_or_else(|| data.clone()), data, is_containerd })
     }
 }
 
 /// Finds the root folder of the engine's containerd from that process's open files, because the
 /// engine reports only its socket.
-async fn containerd_root(info: &Value) -> Option<PathBuf> {
-    let socket = info["Containerd"]["Address"].as_str().unwrap_or(CONTAINERD_SOCKET);
+async fn containerd_root(info: &Info) -> Option<PathBuf> {
+    let socket = info.containerd.as_ref().map_or(CONTAINERD_SOCKET, |it| &it.address);
     let pid = UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()?;
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
     let mut files = descriptors.filter_map(|descriptor| descriptor.path().read_link().ok());

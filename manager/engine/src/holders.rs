@@ -69,25 +69,7 @@ fn copy_records(current: &Path, saved: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use skep_objects::task::holder;
-
     use super::*;
-
-    /// The holder depends on no other crate, so it has its own copy of these names.
-    #[test]
-    fn the_holder_and_the_managers_use_the_same_names() {
-        assert_eq!(holder::EXIT_NOT_STARTED, skep_holder::EXIT_NOT_STARTED);
-        let socket = format!("{}/{}", holder::MOUNT_FOLDER, FILES[1]);
-        assert_eq!(
-            [holder::LABEL, holder::HELD_BY_LABEL, holder::RUN_MOUNT, &socket],
-            [
-                skep_holder::PLAN_LABEL,
-                skep_holder::HELD_BY_LABEL,
-                skep_holder::RUN_MOUNT,
-                skep_holder::SOCKET_MOUNT
-            ]
-        );
-    }
 
     #[test]
     fn the_newest_record_of_a_tunnel_returns_after_a_reboot() {

@@ -3,23 +3,20 @@
 use std::{fs::File, io, os::fd::AsFd as _};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use serde_json::Value;
+use skep_docker_client::Container;
 use tokio::sync::oneshot;
 use tonic::Status;
 
 use crate::socket_mounts::{Obstacle, Process, cannot};
 
-/// Runs `work` on a thread in the namespace. `container` is the engine's description.
+/// Runs `work` on a thread in the container's namespace.
 pub async fn run<T: Send + 'static>(
-    container: &Value,
+    container: &Container,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let pid = container["State"]["Pid"]
-        .as_u64()
-        .and_then(|pid| u32::try_from(pid).ok())
-        .filter(|pid| *pid != 0);
-    let pid = pid.ok_or_else(|| Status::not_found("the task's container has stopped"))?;
-    let id = container["Id"].as_str().unwrap_or_default().to_owned();
+    let pid =
+        container.pid().ok_or_else(|| Status::not_found("the task's container has stopped"))?;
+    let id = container.id.clone();
     let result = on_new_thread(move || enter(&id, pid).map(|()| work())).await?;
     result.map_err(|obstacle| {
         Status::failed_precondition(format!("cannot connect within the container: {obstacle}"))

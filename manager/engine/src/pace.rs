@@ -1,11 +1,11 @@
 //! How often the loops of a node look at its engine: often while something happens, and rarely
 //! otherwise. A request costs the engine milliseconds, and under systemd also a run of `systemctl`.
 
-use std::{future::ready, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use skep_engine_api::server::engine::{Engine, get};
+use futures::StreamExt as _;
+use serde_json::json;
+use skep_docker_client::Engine;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout_at},
@@ -58,7 +58,7 @@ impl Pace {
     pub async fn follow(&self, engine: &Engine) {
         loop {
             if !unit::is_stopped(engine.socket()).await
-                && let Ok(changes) = events(engine, &CHANGES).await
+                && let Ok(changes) = engine.changes(&json!({ "event": CHANGES })).await
             {
                 self.activate();
                 let mut changes = pin!(changes);
@@ -70,27 +70,6 @@ impl Pace {
             sleep(RECONNECT_DELAY).await;
         }
     }
-}
-
-/// Yields when the engine has had events with one of these actions, and ends with the connection.
-pub async fn events(
-    engine: &Engine,
-    actions: &[&str],
-) -> anyhow::Result<impl Stream<Item = ()> + use<>> {
-    filtered_events(engine, &serde_json::json!({ "event": actions })).await
-}
-
-/// Yields when the engine has had events that pass these filters, and ends with the connection.
-pub async fn filtered_events(
-    engine: &Engine,
-    filters: &serde_json::Value,
-) -> anyhow::Result<impl Stream<Item = ()> + use<>> {
-    let filters = filters.to_string();
-    let path = format!("/events?filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC));
-    let response = engine.pass(get(&path)).await?;
-    anyhow::ensure!(response.status().is_success(), "status {}", response.status());
-    let data = response.into_body().into_data_stream();
-    Ok(data.take_while(|data| ready(data.is_ok())).map(drop))
 }
 
 #[cfg(test)]

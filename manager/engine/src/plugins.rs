@@ -8,8 +8,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::header;
-use serde_json::Value;
-use skep_engine_api::server::engine::{Engine, get};
+use skep_docker_client::Engine;
 use skep_objects::node::plugins::is_same;
 use skep_plugin_client::{Plugin, PluginKind, PluginSource};
 use skep_proto::codec::call_encoded;
@@ -31,10 +30,9 @@ pub struct EnginePlugins(pub Engine);
 #[async_trait]
 impl PluginSource for EnginePlugins {
     async fn find(&self, kind: PluginKind, name: &str) -> Result<Box<dyn Plugin>, Status> {
-        let listed = self.0.call(get("/plugins"), LIST_TIMEOUT).await;
+        let listed = self.0.within(LIST_TIMEOUT).plugins().await;
         let listed = listed.map_err(|error| unavailable(format!("on the leader: {error}")))?;
-        let listed: Option<Vec<Value>> = serde_json::from_slice(&listed).map_err(unavailable)?;
-        let socket = socket(&listed.unwrap_or_default(), kind, name, Path::new(SOCKETS))?;
+        let socket = socket(&listed, kind, name, Path::new(SOCKETS))?;
         Ok(match kind {
             PluginKind::CsiController => Box::new(GrpcPlugin(skep_ca::connect::unix(&socket))),
             PluginKind::SecretProvider => Box::new(JsonPlugin(socket)),
@@ -43,27 +41,24 @@ impl PluginSource for EnginePlugins {
 }
 
 fn socket(
-    listed: &[Value],
+    listed: &[skep_docker_client::Plugin],
     kind: PluginKind,
     name: &str,
     folder: &Path,
 ) -> Result<PathBuf, Status> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let Some(plugin) = listed.iter().find(|plugin| is_same(&text(&plugin["Name"]), name)) else {
+    let Some(plugin) = listed.iter().find(|plugin| is_same(&plugin.name, name)) else {
         let missing = "it is not installed on the leader; install it on every manager";
         let legacy = legacy_socket(folder, name).filter(|_| kind == PluginKind::SecretProvider);
         return legacy.ok_or_else(|| unavailable(missing));
     };
-    let (interface, kind) = (&plugin["Config"]["Interface"], kind.as_str());
-    let mut types = interface["Types"].as_array().into_iter().flatten();
-    if !types.any(|declared| text(declared).to_lowercase().starts_with(&format!("docker.{kind}/")))
-    {
+    let (interface, kind) = (&plugin.config.interface, kind.as_str());
+    if !interface.types.iter().any(|it| it.to_lowercase().starts_with(&format!("docker.{kind}/"))) {
         return Err(unavailable(format!("it is not of the type {kind}")));
     }
-    if plugin["Enabled"] != true {
+    if !plugin.enabled {
         return Err(unavailable("it is disabled on the leader; run 'docker plugin enable'"));
     }
-    Ok(folder.join(text(&plugin["Id"])).join(text(&interface["Socket"])))
+    Ok(folder.join(&plugin.id).join(&interface.socket))
 }
 
 /// Finds the socket of a legacy plugin, which the engine does not manage.
@@ -135,6 +130,7 @@ mod tests {
             plugin("vault:old", false, "docker.secretprovider/1.0"),
             plugin("csi:latest", true, "docker.csicontroller/1.0"),
         ];
+        let listed = listed.map(|it| skep_docker_client::typed(&it));
         let find = |name| socket(&listed, PluginKind::SecretProvider, name, &folder);
         assert_eq!(find("vault").unwrap(), folder.join("7/own.sock"));
         assert_eq!(find("legacy").unwrap(), folder.join("legacy.sock"));

@@ -8,6 +8,7 @@ use skep_client::{
     backend::Backend,
     containers::{self, DETACH_KEYS, FrameReceiver, FrameSender},
 };
+use skep_docker_types::Created;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation, ExecOptions};
 use tokio::{
     sync::{mpsc, watch},
@@ -63,7 +64,7 @@ impl Shell {
         let created = shell
             .ask(ContainerCall { exec: Some(exec), ..shell.call(Operation::CreateExec) })
             .await?;
-        shell.exec_id = created["Id"].as_str().unwrap_or_default().to_owned();
+        shell.exec_id = created.id;
         Ok(shell)
     }
 
@@ -155,7 +156,7 @@ impl Shell {
         }
     }
 
-    async fn ask(&self, call: ContainerCall) -> Result<Value, Status> {
+    async fn ask(&self, call: ContainerCall) -> Result<Created, Status> {
         let answer = timeout(CALL_TIMEOUT, containers::ask(&self.backend, call)).await;
         let body = answer.map_err(|_| Status::deadline_exceeded("the node does not answer"))??;
         Ok(serde_json::from_slice(&body).unwrap_or_default())

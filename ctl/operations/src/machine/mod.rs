@@ -1,7 +1,5 @@
 //! The machine that skepd is to run on: its ports, its disk and its engine.
 
-pub mod engine;
-
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -12,9 +10,8 @@ use std::{
 
 use skep_ctl_base::connect::Connection;
 use skep_diagnosis::{Action, Finding, Id, Risk, Severity, disk, title};
+use skep_docker_client::{Engine, EngineError, Info};
 use skep_proto::skep::GetStatusRequest;
-
-use self::engine::{Engine, EngineError};
 
 /// The port on which Docker Engines discover each other.
 const GOSSIP_PORT: u16 = 7946;
@@ -83,7 +80,7 @@ impl Machine {
         let has_engine = is_stock || self.docker_socket.exists();
         let limit = connection.map_or(ENGINE_TIMEOUT, Connection::timeout);
         let engine = if has_engine {
-            engine::ask(&self.docker_socket, limit).await.map(Some)
+            Engine::new(&self.docker_socket).within(limit).info().await.map(Some)
         } else {
             Ok(None)
         };
@@ -111,7 +108,7 @@ struct MachineState {
     /// A skepd is a manager here already, so its ports are its own.
     pub skepd_listens: bool,
     /// The engine's information, or `None` if the machine has no engine.
-    pub engine: Result<Option<Engine>, EngineError>,
+    pub engine: Result<Option<Info>, EngineError>,
     /// The TCP ports that are in use.
     pub listening: io::Result<BTreeSet<u16>>,
     /// Space for skepd's state.
@@ -119,7 +116,7 @@ struct MachineState {
 }
 
 impl MachineState {
-    fn engine(&self) -> Option<&Engine> {
+    fn engine(&self) -> Option<&Info> {
         self.engine.as_ref().ok().and_then(Option::as_ref)
     }
 
@@ -170,8 +167,7 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
 /// Engines join the gossip network at the managers. The port may only be used by an engine of the
 /// swarm.
 fn gossip_port(state: &MachineState) -> Vec<Finding> {
-    let engine_has_it =
-        state.engine().is_some_and(|engine| engine.swarm.local_node_state == "active");
+    let engine_has_it = state.engine().is_some_and(|engine| engine.swarm.is_active());
     if engine_has_it || !state.is_taken(GOSSIP_PORT) {
         return Vec::new();
     }
@@ -197,9 +193,9 @@ fn disk_space(state: &MachineState) -> Vec<Finding> {
 fn firewall(state: &MachineState) -> Vec<Finding> {
     const ID: Id = Id::NftablesFirewall;
     if let Err(error) = &state.engine {
-        let socket = state.docker_socket.display();
+        let (socket, cause) = (state.docker_socket.display(), error.cause());
         let what =
-            format!("cannot read the firewall backend of the Docker Engine at {socket}: {error}");
+            format!("cannot read the firewall backend of the Docker Engine at {socket}: {cause}");
         let advice =
             "Start Docker if it is stopped. Else run the check as root, or set --docker-socket.";
         return vec![
@@ -208,9 +204,8 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
         ];
     }
     // An engine that is in a swarm has that feature.
-    let outside = state.engine().filter(|engine| engine.swarm.local_node_state != "active");
-    let backend = outside.and_then(|engine| engine.firewall_backend.as_ref());
-    if !backend.is_some_and(|backend| backend.driver.starts_with("nftables")) {
+    let outside = state.engine().filter(|engine| !engine.swarm.is_active());
+    if !outside.is_some_and(|engine| engine.firewall_backend.driver.starts_with("nftables")) {
         return Vec::new();
     }
     let what = "the Docker Engine of this machine uses the nftables firewall backend, which does not support swarm mode by default";
@@ -248,7 +243,7 @@ fn listening_port(line: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::engine::{FirewallBackend, Swarm};
+    use skep_docker_client::{FirewallBackend, SwarmInfo};
 
     fn healthy() -> MachineState {
         MachineState {
@@ -262,10 +257,14 @@ mod tests {
         }
     }
 
-    fn engine(is_manager: bool, firewall: &str) -> Result<Option<Engine>, EngineError> {
-        let swarm = Swarm { local_node_state: "active".into(), control_available: is_manager };
-        let firewall_backend = Some(FirewallBackend { driver: firewall.into() });
-        Ok(Some(Engine { swarm, firewall_backend }))
+    fn engine(is_manager: bool, firewall: &str) -> Result<Option<Info>, EngineError> {
+        let swarm = SwarmInfo {
+            local_node_state: "active".into(),
+            control_available: is_manager,
+            ..Default::default()
+        };
+        let firewall_backend = FirewallBackend { driver: firewall.into() };
+        Ok(Some(Info { swarm, firewall_backend, ..Default::default() }))
     }
 
     /// "id severity" of each finding.
@@ -306,14 +305,17 @@ mod tests {
             (
                 MachineState {
                     engine: engine(false, "nftables").map(|found| {
-                        found.map(|engine| Engine { swarm: Swarm::default(), ..engine })
+                        found.map(|engine| Info { swarm: SwarmInfo::default(), ..engine })
                     }),
                     ..healthy()
                 },
                 &["nftables-firewall Warning"],
             ),
             (
-                MachineState { engine: Err(EngineError::Connection(denied().into())), ..healthy() },
+                MachineState {
+                    engine: Err(Engine::new("docker.sock".as_ref()).failed(denied())),
+                    ..healthy()
+                },
                 &["nftables-firewall Unchecked"],
             ),
         ];

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use skep_client::{
     backend::Backend,
     containers::{self, DETACH_KEYS, FrameReceiver},
@@ -20,6 +20,7 @@ use skep_ctl_base::{
     objects::Stored as _,
     session::Session,
 };
+use skep_docker_types::{Created, Exec as ExecState};
 use skep_proto::skep::{
     ContainerCall, ContainerOperation as Operation, ExecOptions, TaskContainer,
 };
@@ -224,9 +225,9 @@ impl<'c> Command<'c> {
                 ..command.call(Operation::CreateExec)
             })
             .await;
-        let created = created
+        let created: Created = created
             .map_err(Failure::call(format!("run the command in {}", described(container))))?;
-        command.id = created["Id"].as_str().unwrap_or_default().to_owned();
+        command.id = created.id;
         Ok(command)
     }
 
@@ -304,14 +305,17 @@ impl<'c> Command<'c> {
         let Some([rows, columns]) = terminal::size() else { return true };
         let query = format!("h={rows}&w={columns}");
         let call = ContainerCall { query, ..self.call(Operation::ResizeExec) };
-        matches!(tokio::time::timeout(RESIZE_TIMEOUT, self.ask(call)).await, Ok(Ok(_)))
+        matches!(
+            tokio::time::timeout(RESIZE_TIMEOUT, containers::ask(self.backend, call)).await,
+            Ok(Ok(_))
+        )
     }
 
     async fn exit_code(&self) -> Result<u8, Status> {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         while Instant::now() < deadline {
-            let exec = self.ask(self.call(Operation::InspectExec)).await?;
-            if let Some(code) = exec["ExitCode"].as_i64().filter(|_| exec["Running"] == false) {
+            let exec: ExecState = self.ask(self.call(Operation::InspectExec)).await?;
+            if let Some(code) = exec.final_code() {
                 return Ok(code.try_into().unwrap_or(u8::MAX));
             }
             sleep(EXIT_POLL_INTERVAL).await;
@@ -326,7 +330,7 @@ impl<'c> Command<'c> {
         }
     }
 
-    async fn ask(&self, call: ContainerCall) -> Result<Value, Status> {
+    async fn ask<T: DeserializeOwned + Default>(&self, call: ContainerCall) -> Result<T, Status> {
         Ok(serde_json::from_slice(&containers::ask(self.backend, call).await?).unwrap_or_default())
     }
 

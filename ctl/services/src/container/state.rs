@@ -4,10 +4,10 @@
 use std::{net::SocketAddr, time::Duration};
 
 use futures::future::join_all;
-use serde_json::Value;
 use skep_client::containers;
 use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_ctl_operations::task;
+use skep_docker_types::StateAnswer;
 use skep_proto::{
     skep::{ContainerCall, ContainerOperation, TaskExplanation},
     swarmkit::{Task, TaskState, list_tasks_request::Filters},
@@ -73,8 +73,7 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
         }
         Err(_) => return Vec::new(),
     };
-    let state = &container["State"];
-    let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true).then(|| {
+    let oom = (container.state.oom_killed || container.has_oom_event).then(|| {
         "a process was killed for lack of memory (OOM); raise the service's memory limit".to_owned()
     });
     oom.into_iter().chain(failed_check(&container)).collect()
@@ -88,15 +87,18 @@ pub async fn health_check_failure(connection: &Connection, task_id: &str) -> Opt
 /// Fetches the addresses on which the task accepts TCP connections. Returns `None` if its node
 /// cannot tell.
 pub async fn listeners(connection: &Connection, task_id: &str) -> Option<Vec<SocketAddr>> {
-    let mut answer = ask_state(connection, task_id, containers::LISTENERS_QUERY).await.ok()?;
-    serde_json::from_value(answer.get_mut("Listeners")?.take()).ok()
+    ask_state(connection, task_id, containers::LISTENERS_QUERY).await.ok()?.listeners
 }
 
-async fn container_state(connection: &Connection, task_id: &str) -> Result<Value, Status> {
+async fn container_state(connection: &Connection, task_id: &str) -> Result<StateAnswer, Status> {
     ask_state(connection, task_id, "").await
 }
 
-async fn ask_state(connection: &Connection, task_id: &str, query: &str) -> Result<Value, Status> {
+async fn ask_state(
+    connection: &Connection,
+    task_id: &str,
+    query: &str,
+) -> Result<StateAnswer, Status> {
     let call = ContainerCall::new(task_id, ContainerOperation::State);
     let (backend, call) = (connection.backend(), ContainerCall { query: query.into(), ..call });
     let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
@@ -104,19 +106,10 @@ async fn ask_state(connection: &Connection, task_id: &str, query: &str) -> Resul
     Ok(serde_json::from_slice(&body).unwrap_or_default())
 }
 
-fn failed_check(container: &Value) -> Option<String> {
-    container["State"]["Health"]["Log"]
-        .as_array()
-        .and_then(|log| log.last())
-        .filter(|last| last["ExitCode"] != 0)
-        .map(|last| {
-            let output: Vec<char> =
-                one_line(last["Output"].as_str().unwrap_or_default()).chars().collect();
-            let end = String::from_iter(&output[output.len().saturating_sub(OUTPUT_CHARS_MAX)..]);
-            format!(
-                "the health check exited with {}: {}",
-                last["ExitCode"],
-                if end.is_empty() { "no output" } else { &end }
-            )
-        })
+fn failed_check(container: &StateAnswer) -> Option<String> {
+    let last = container.state.last_check().filter(|last| last.exit_code != 0)?;
+    let output = Vec::from_iter(one_line(&last.output).chars());
+    let end = String::from_iter(&output[output.len().saturating_sub(OUTPUT_CHARS_MAX)..]);
+    let end = if end.is_empty() { "no output" } else { &end };
+    Some(format!("the health check exited with {}: {end}", last.exit_code))
 }

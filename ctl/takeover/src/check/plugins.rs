@@ -2,18 +2,16 @@
 
 use std::{path::Path, time::Duration};
 
-use hyper::Method;
-use serde_json::Value;
 use skep_diagnosis::{Finding, Id, Risk, finding::shortened, socket_mounts, title};
+use skep_docker_client::{Engine, Plugin};
 use skep_objects::{
     names::hostname,
     node::plugins::{PluginKind, in_use, managers_without},
 };
 use skep_proto::pairing::is_docker_socket;
-use tokio::time::timeout;
 
 use super::objects;
-use crate::{engine, inventory::Inventory};
+use crate::inventory::Inventory;
 
 /// The engine has its list of plugins in memory.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,18 +39,14 @@ pub fn missing(inventory: &Inventory) -> Vec<Finding> {
 /// Skep's socket.
 pub async fn with_docker_socket(socket: &Path) -> Option<Finding> {
     // Other checks report an engine that does not answer.
-    let listed = timeout(LIST_TIMEOUT, engine::ask(socket, Method::GET, "/plugins")).await;
-    socket_users(&listed.ok()?.ok()?)
+    socket_users(&Engine::new(socket).within(LIST_TIMEOUT).plugins().await.ok()?)
 }
 
-fn socket_users(listed: &Value) -> Option<Finding> {
-    let mounts_socket = |plugin: &&Value| {
-        let mounts = plugin["Settings"]["Mounts"].as_array().into_iter().flatten();
-        let mut sources = mounts.filter_map(|mount| mount["Source"].as_str());
-        plugin["Enabled"] == true && sources.any(|source| is_docker_socket(Path::new(source)))
+fn socket_users(listed: &[Plugin]) -> Option<Finding> {
+    let mounts_socket = |plugin: &&Plugin| {
+        plugin.enabled && plugin.settings.mounts.iter().any(|mount| is_docker_socket(&mount.source))
     };
-    let plugins = listed.as_array()?.iter().filter(mounts_socket);
-    let names = Vec::from_iter(plugins.filter_map(|plugin| plugin["Name"].as_str()));
+    let names = Vec::from_iter(listed.iter().filter(mounts_socket).map(|it| it.name.as_str()));
     let what = format!(
         "plugin {} mounts Docker's socket, which is a worker's after the takeover and answers no \
          swarm calls",
@@ -67,6 +61,8 @@ fn socket_users(listed: &Value) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use skep_docker_client::typed;
+
     use skep_proto::swarmkit::{Driver, Node, NodeRole, PluginDescription, Secret, SecretSpec};
 
     use super::*;
@@ -80,9 +76,14 @@ mod tests {
         };
         let socket = "/var/run/docker.sock";
         let mut listed = vec![plugin("off", false, socket), plugin("csi", true, "/dev")];
-        assert_eq!(socket_users(&listed.clone().into()), None);
+        assert_eq!(socket_users(&typed::<Vec<_>>(&serde_json::json!(listed))), None);
         listed.push(plugin("vault", true, socket));
-        assert!(socket_users(&listed.into()).unwrap().detail.starts_with("plugin vault mounts"));
+        assert!(
+            socket_users(&typed::<Vec<_>>(&serde_json::json!(listed)))
+                .unwrap()
+                .detail
+                .starts_with("plugin vault mounts")
+        );
     }
 
     #[test]

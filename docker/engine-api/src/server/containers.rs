@@ -17,14 +17,14 @@ use http::{
 };
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use skep_client::containers::{self, FrameSender};
-use skep_objects::task::holder::is_holder;
+use skep_docker_client::Created;
 use skep_proto::skep::{
-    ContainerCall,
+    ContainerCall, ContainerOperation as Operation,
     ContainerOperation::{
-        self as Operation, CreateExec, GetArchive, Inspect, InspectExec, Logs, PutArchive,
-        ResizeExec, StartExec, StatPath, Stats,
+        CreateExec, GetArchive, Inspect, InspectExec, Logs, PutArchive, ResizeExec, StartExec,
+        StatPath, Stats,
     },
     ExecOptions, TaskContainer,
     container_frame::Kind,
@@ -117,13 +117,14 @@ async fn redirect_from_holder(
     request: &mut Request,
 ) -> Result<(), ApiError> {
     let Some(engine) = &context.engine else { return Ok(()) };
-    let container = match engine.ask(engine::get(&format!("/containers/{id}/json"))).await {
-        Ok(container) if is_holder(&container) => container,
+    let container = match engine.client.container(id).await {
+        Ok(container) if container.is_holder() => container,
         // The engine reports an unknown container in its own words.
         _ => return Ok(()),
     };
     let action = request.uri().path().rsplit('/').next().unwrap_or_default();
-    let path = format!("/containers/{}/{action}", engine.working_container(&container).await?);
+    let path =
+        format!("/containers/{}/{action}", engine.client.working_container(&container).await?);
     super::path::set(request, &path).map_err(|error| ApiError::bad_request(error.to_string()))
 }
 
@@ -238,11 +239,10 @@ async fn answer(
         response.extensions_mut().insert(Hijacked::Container(Arc::new(Mutex::new(Some(streams)))));
     } else if operation == CreateExec && status.is_success() {
         // Prefix the exec's ID with the task's, so that later requests can be routed to its node.
-        let created: Value =
+        let created: Created =
             serde_json::from_slice(&receiver.body().await.map_err(ApiError::of_daemon)?)
                 .unwrap_or_default();
-        let id =
-            format!("{task_id}{EXEC_ID_SEPARATOR}{}", created["Id"].as_str().unwrap_or_default());
+        let id = format!("{task_id}{EXEC_ID_SEPARATOR}{}", created.id);
         *response.body_mut() = json!({ "Id": id }).to_string().into();
     } else {
         *response.body_mut() = Body::from_stream(receiver.into_stream());

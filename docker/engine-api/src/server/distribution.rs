@@ -101,9 +101,11 @@ pub async fn with_digest(
     if let Some(auth) = auth.and_then(|auth| HeaderValue::from_str(auth).ok()) {
         request.headers_mut().insert(REGISTRY_AUTH, auth);
     }
-    let found = engine.ask(request).await?;
-    let digest = found["Descriptor"]["digest"].as_str();
-    Ok(image.with_digest(digest.ok_or_else(|| engine.failed("its response has no digest"))?))
+    let digest = engine.ask::<skep_docker_client::Distribution>(request).await?.descriptor.digest;
+    if digest.is_empty() {
+        return Err(engine.client.failed("its response has no digest").into());
+    }
+    Ok(image.with_digest(&digest))
 }
 
 impl From<RegistryError> for ApiError {

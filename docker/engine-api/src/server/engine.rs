@@ -3,22 +3,18 @@
 //! Requests and responses are forwarded unchanged, including their streams and the hijacked
 //! connections of `docker exec` and `docker attach`.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use axum::{body::Body, extract::Request, response::Response};
 use http::{
-    HeaderMap, HeaderValue, Method, StatusCode, Version,
+    HeaderValue, Method, StatusCode, Version,
     header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, UPGRADE},
 };
-use hyper::body::Bytes;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use skep_client::identity::Identity;
-use skep_unix_http::Reply;
+use skep_docker_client::Engine;
 use tokio::time::timeout;
 
 use super::{
@@ -35,34 +31,28 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for the version if the last one is known. Traefik asks for it in each poll, and a slow
 /// poll sends requests to tasks that have stopped.
 const KNOWN_VERSION_TIMEOUT: Duration = Duration::from_millis(250);
-/// Maximum size of a response that is read.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The headers of the engine that are passed on for the container of a task on another node.
 pub const CONTAINER_HEADERS: [&str; 2] = ["content-type", "x-docker-container-path-stat"];
 
-/// The Docker Engine of this machine.
+/// Forwards requests to the Docker Engine of this machine.
 #[derive(Clone, Debug)]
-pub struct Engine {
-    socket: PathBuf,
+pub struct PairedEngine {
+    /// The calls that the server makes itself.
+    pub client: Engine,
     /// The engine's last response to `/version`.
     version: Arc<Mutex<Option<Map<String, Value>>>>,
     attachments: Attachments,
 }
 
-impl Engine {
+impl PairedEngine {
     /// Creates a client for the engine behind `socket`. The engine may be down for a while.
-    pub fn new(socket: &Path) -> Engine {
-        Engine {
-            socket: socket.to_owned(),
+    pub fn new(socket: &Path) -> PairedEngine {
+        PairedEngine {
+            client: Engine::new(socket),
             version: Arc::default(),
             attachments: Attachments::default(),
         }
-    }
-
-    /// Returns the path of the engine's API socket.
-    pub fn socket(&self) -> &Path {
-        &self.socket
     }
 
     /// Forwards a request and returns the engine's response.
@@ -110,20 +100,12 @@ impl Engine {
         Ok(response)
     }
 
-    /// Gets a JSON object from the engine.
-    pub async fn get_json(&self, path: &str) -> Result<Map<String, Value>, ApiError> {
-        match self.ask(get(path)).await? {
-            Value::Object(fields) => Ok(fields),
-            _ => Err(self.failed("its response is not a JSON object")),
-        }
-    }
-
     /// Returns the engine's response to `/version`, or its last one while it is slow or down.
     pub async fn version(&self) -> Option<Map<String, Value>> {
         let engine = self.clone();
         // The task also records an answer that comes after the timeout.
         let asked = tokio::spawn(async move {
-            if let Ok(version) = engine.get_json("/version").await {
+            if let Ok(version) = engine.client.get("/version").await {
                 *engine.version.lock() = Some(version);
             }
         });
@@ -134,30 +116,11 @@ impl Engine {
     }
 
     /// Forwards a request and parses the response. Errors of the engine are returned unchanged.
-    pub async fn ask(&self, request: Request) -> Result<Value, ApiError> {
-        let answer = self.call(request, RESPONSE_TIMEOUT).await?;
-        serde_json::from_slice(&answer).map_err(|error| self.failed(&error.to_string()))
-    }
-
-    /// Sends a request like [`ask`](Self::ask), but returns the raw body. Use it for responses
-    /// without a JSON object.
-    pub async fn call(&self, request: Request, limit: Duration) -> Result<Bytes, ApiError> {
-        let answer = async {
-            let reply = Reply::read(self.pass(request).await?, ANSWER_BYTES_MAX).await;
-            let reply = reply.map_err(|error| self.failed(&error.to_string()))?;
-            if reply.status.is_success() {
-                return Ok(reply.body);
-            }
-            Err(ApiError::new(reply.status, reply.text_field("message").unwrap_or_default()))
-        };
-        let answer = timeout(limit, answer).await;
-        answer.map_err(|_| self.failed("the request timed out"))?
-    }
-
-    /// Pings the engine, and returns the headers of its response.
-    pub async fn ping(&self) -> Option<HeaderMap> {
-        let response = timeout(RESPONSE_TIMEOUT, self.send(get("/_ping"))).await.ok()?.ok()?;
-        Some(response.into_parts().0.headers)
+    pub async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, ApiError> {
+        let answer =
+            async { Ok::<_, ApiError>(self.client.read(self.pass(request).await?).await?) };
+        let answer = timeout(RESPONSE_TIMEOUT, answer).await;
+        Ok(self.client.parse(&answer.map_err(|_| self.client.failed("the request timed out"))??)?)
     }
 
     /// Returns the API version closest to `asked` that the engine accepts. It is not cached,
@@ -170,29 +133,18 @@ impl Engine {
             _ => {}
         }
         // Only this slower endpoint has the minimum.
-        let body = self.send(get("/version")).await.ok()?.into_body();
-        let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await.ok()?;
-        let range: Value = serde_json::from_slice(&body).ok()?;
-        let bound = |name: &str| ApiVersion::reported(range[name].as_str()?);
-        Some(asked.min(bound("ApiVersion")?).max(bound("MinAPIVersion")?))
+        let range: skep_docker_client::Version = self.client.get("/version").await.ok()?;
+        let [newest, oldest] = [range.api_version, range.min_api_version];
+        Some(asked.min(ApiVersion::reported(&newest)?).max(ApiVersion::reported(&oldest)?))
     }
 
     async fn send(&self, request: Request) -> Result<Response, ApiError> {
         // Unboxed, this large future would be copied with every request, also with those that never
         // reach the engine.
-        match Box::pin(skep_unix_http::send(&self.socket, request)).await {
+        match Box::pin(skep_unix_http::send(self.client.socket(), request)).await {
             Ok(response) => Ok(response.map(Body::new)),
-            Err(error) => Err(self.failed(&error.to_string())),
+            Err(error) => Err(self.client.failed(error).into()),
         }
-    }
-
-    /// Builds the error for an engine that cannot be reached.
-    pub fn failed(&self, why: &str) -> ApiError {
-        let text = format!(
-            "Cannot connect to the Docker Engine of this machine at unix://{}: {why}. Is it running?",
-            self.socket.display()
-        );
-        ApiError::unavailable(text)
     }
 }
 

@@ -17,9 +17,8 @@ use http::Method;
 use serde::Deserialize;
 use skep_client::query::parameter;
 use skep_objects::labels::STACK;
-use tokio::time::timeout;
 
-use super::{body::RequestBody, engine::Engine, error::ApiError};
+use super::{body::RequestBody, engine::PairedEngine, error::ApiError};
 use crate::json;
 
 /// A hung container must not delay the request that kills it.
@@ -98,7 +97,10 @@ impl EngineCall {
     }
 
     /// Describes a request, and leaves it as it is.
-    pub(super) async fn of(engine: &Engine, request: &mut Request) -> Result<EngineCall, ApiError> {
+    pub(super) async fn of(
+        engine: &PairedEngine,
+        request: &mut Request,
+    ) -> Result<EngineCall, ApiError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let mut call = EngineCall {
             method,
@@ -136,12 +138,10 @@ impl EngineCall {
         Ok(call)
     }
 
-    async fn add_container(&mut self, engine: &Engine, id: &str) {
-        let found = timeout(NAME_TIMEOUT, engine.get_json(&format!("/containers/{id}/json"))).await;
-        let found = serde_json::Value::from(found.ok().and_then(Result::ok));
-        self.details
-            .extend(found["Name"].as_str().map(|name| name.trim_start_matches('/').to_owned()));
-        found["Config"]["Labels"][STACK].as_str().unwrap_or_default().clone_into(&mut self.stack);
+    async fn add_container(&mut self, engine: &PairedEngine, id: &str) {
+        let found = engine.client.within(NAME_TIMEOUT).container(id).await.unwrap_or_default();
+        self.details.push(found.name().to_owned());
+        found.label(STACK).unwrap_or_default().clone_into(&mut self.stack);
     }
 
     fn add_names(&mut self, names: Names) {

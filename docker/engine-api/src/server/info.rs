@@ -41,7 +41,7 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
     let mut problem = Some(status.engine_problem.clone()).filter(|problem| !problem.is_empty());
     let mut info = match &context.engine {
         // `docker node ls` and `docker stack deploy` ask for it, and do not need the engine.
-        Some(engine) => engine.get_json("/info").await.unwrap_or_else(|error| {
+        Some(engine) => engine.client.get("/info").await.unwrap_or_else(|error| {
             problem = Some(error.to_string());
             machine(&status)
         }),

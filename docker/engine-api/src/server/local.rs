@@ -11,14 +11,14 @@ use axum::{
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::{Context, engine::Engine, error::ApiError, reply::Json, socket_binds};
+use super::{Context, engine::PairedEngine, error::ApiError, reply::Json, socket_binds};
 
 pub const NO_ENGINE: &str = "this is the control plane of a swarm: containers and images belong to the Docker Engine of a \
     node. Ask that one, as in docker -H ssh://NODE, or start skepd with --engine unix:///var/run/docker.sock";
 
 async fn pass(
     context: &Context,
-    engine: &Engine,
+    engine: &PairedEngine,
     mut request: Request,
 ) -> Result<Response, ApiError> {
     if request.uri().path() == "/containers/create"

@@ -18,7 +18,6 @@ mod execs;
 mod find;
 mod guard;
 mod headers;
-mod holders;
 mod info;
 mod list;
 mod local;
@@ -70,14 +69,14 @@ pub use guard::{Admission, Guard};
 pub use serve::{serve, serve_per_connection};
 pub use skep_listener::{serve_with, tls};
 
-use self::{engine::Engine, error::ApiError, stack_deploy::StackDeploy};
+use self::{engine::PairedEngine, error::ApiError, stack_deploy::StackDeploy};
 use crate::backend::{Backend, Swarm};
 
 /// The state that all handlers share.
 #[derive(Clone)]
 struct Context {
     backend: Backend,
-    engine: Option<Engine>,
+    engine: Option<PairedEngine>,
     /// Whether the client is a user who is no administrator.
     is_restricted: bool,
     all_tasks: list::Permits,
@@ -105,7 +104,7 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm
     /// is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
-        let engine = engine.map(Engine::new);
+        let engine = engine.map(PairedEngine::new);
         Server::of(Context {
             backend,
             engine,

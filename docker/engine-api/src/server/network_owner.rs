@@ -3,10 +3,7 @@
 use http::StatusCode;
 use serde_json::json;
 
-use super::{
-    engine::{self, Engine},
-    error::ApiError,
-};
+use super::{engine::PairedEngine, error::ApiError};
 use crate::shapes::NetworkCreate;
 
 /// Built-in drivers whose networks exist on one machine. No name means a bridge.
@@ -22,7 +19,10 @@ pub enum Owner {
 }
 
 /// Decides whether the requested network belongs to the swarm or to the engine.
-pub async fn owner(asked: &NetworkCreate<'_>, engine: Option<&Engine>) -> Result<Owner, ApiError> {
+pub async fn owner(
+    asked: &NetworkCreate<'_>,
+    engine: Option<&PairedEngine>,
+) -> Result<Owner, ApiError> {
     if asked.config_only {
         return Ok(Owner::Engine);
     }
@@ -42,13 +42,16 @@ pub async fn owner(asked: &NetworkCreate<'_>, engine: Option<&Engine>) -> Result
 /// No endpoint reports the scope of a driver. But engines refuse a local ingress network with every
 /// driver, and the reason differs: a global driver cannot be downgraded, and a local one cannot do
 /// ingress.
-async fn is_local_plugin(engine: &Engine, asked: &NetworkCreate<'_>) -> Result<bool, ApiError> {
+async fn is_local_plugin(
+    engine: &PairedEngine,
+    asked: &NetworkCreate<'_>,
+) -> Result<bool, ApiError> {
     let probe =
         json!({ "Name": asked.name, "Driver": asked.driver, "Scope": "local", "Ingress": true });
-    match engine.ask(engine::post("/networks/create", &probe)).await {
+    match engine.client.post("/networks/create", &probe).await {
         Err(error) if error.status() == StatusCode::FORBIDDEN => {
             Ok(!error.to_string().contains("downgrade"))
         }
-        answer => answer.map(|_| true),
+        answer => Ok(answer.map(|()| true)?),
     }
 }

@@ -14,14 +14,15 @@ use axum::{
 };
 use bytes::Bytes;
 use http::{StatusCode, header::CONTENT_LENGTH, request::Parts};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
+use skep_docker_client as docker;
 use skep_proto::swarmkit;
 
 use super::{
     Context, StackDeploy,
     body::RequestBody,
-    engine::{self, Engine},
+    engine::PairedEngine,
     error::ApiError,
     find::find,
     local::NO_ENGINE,
@@ -72,7 +73,7 @@ async fn list(
     let is_swarm_only = swarm.is_ok()
         && parameters.any_filters().is_ok_and(|filters| filters.values("scope") == ["swarm"]);
     let local = match context.engine.as_ref().filter(|_| !is_swarm_only) {
-        Some(engine) => Some(engine.ask(request).await?),
+        Some(engine) => Some(engine.ask::<Vec<Value>>(request).await?),
         None => None,
     };
     let found = match swarm {
@@ -83,8 +84,10 @@ async fn list(
     };
     let ids: HashSet<&str> = found.iter().map(|network| network.id.as_str()).collect();
     let mut all: Vec<Value> = found.iter().map(|network| json!(shape(network, version))).collect();
-    if let Some(Value::Array(local)) = local {
-        let is_new = |network: &Value| network["Id"].as_str().is_some_and(|id| !ids.contains(id));
+    if let Some(local) = local {
+        let is_new = |network: &Value| {
+            docker::Network::deserialize(network).is_ok_and(|it| !ids.contains(&*it.id))
+        };
         all.extend(local.into_iter().filter(is_new));
     }
     Ok(Json(all).into_response())
@@ -120,10 +123,10 @@ async fn inspect(
     };
     // The engine counts only the addresses of its own containers.
     if version >= STATUS_SINCE
-        && network["Scope"] == "swarm"
-        && let Some(id) = network["Id"].as_str()
+        && let Ok(docker::Network { id, scope, .. }) = docker::Network::deserialize(&network)
+        && scope == "swarm"
         && let Ok(mut swarm) = lookup(&context).await
-        && let Some(status) = swarm_networks::status(&mut swarm, id).await
+        && let Some(status) = swarm_networks::status(&mut swarm, &id).await
     {
         network["Status"] = status;
     }
@@ -159,9 +162,8 @@ async fn create(
     let mut swarm = context.swarm().await?;
     // Only the manager knows which swarm networks exist: the engine may still have one that was
     // removed.
-    let is_taken = |network: Value| network["Name"] == *asked.name && network["Scope"] == "local";
     if let Some(engine) = &context.engine
-        && named(engine, &asked.name).await.is_some_and(is_taken)
+        && local_network(engine, &asked.name).await.is_some_and(|it| it.name == asked.name)
     {
         return Err(swarm_networks::name_conflict(&asked.name));
     }
@@ -184,7 +186,7 @@ async fn remove(
     let swarm = context.swarm().await;
     if let Some(engine) = &context.engine {
         let is_local = match &swarm {
-            Ok(_) => named(engine, &id).await.is_some_and(|network| network["Scope"] == "local"),
+            Ok(_) => local_network(engine, &id).await.is_some(),
             Err(_) => true,
         };
         if is_local {
@@ -196,10 +198,9 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Asks the engine for its network with this name or ID.
-pub(super) async fn named(engine: &Engine, given: &str) -> Option<Value> {
-    let path = utf8_percent_encode(given, NON_ALPHANUMERIC);
-    engine.ask(engine::get(&format!("/networks/{path}"))).await.ok()
+/// Asks the engine for its local network with this name or ID.
+pub(super) async fn local_network(engine: &PairedEngine, given: &str) -> Option<docker::Network> {
+    engine.client.network(given).await.ok().filter(docker::Network::is_local)
 }
 
 /// Removes unused networks and returns their names.
@@ -221,12 +222,8 @@ async fn prune(
         Err(error) => return Err(error),
     };
     if let Some(engine) = &context.engine {
-        removed.extend(names(&engine.ask(request).await?["NetworksDeleted"]));
+        removed.extend(engine.ask::<docker::PrunedNetworks>(request).await?.networks_deleted);
     }
     let removed = (!removed.is_empty()).then_some(removed);
     Ok(Json(json!({ "NetworksDeleted": removed })).into_response())
-}
-
-fn names(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }

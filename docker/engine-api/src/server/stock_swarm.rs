@@ -11,7 +11,7 @@ use http::{HeaderValue, Method, StatusCode, header::CONNECTION};
 use skep_proto::skep::DaemonState;
 use tower::ServiceExt as _;
 
-use super::{Context, engine::Engine, state};
+use super::{Context, engine::PairedEngine, state};
 
 /// The first segments of the paths whose answers depend on the swarm.
 const SWARM_PATHS: [&str; 9] =
@@ -40,7 +40,7 @@ pub(super) async fn route(context: &Context, own: Router, request: Request) -> R
 
 /// Closes the connection after the response, so that a container continues with the engine's socket
 /// once it has that.
-async fn pass(engine: &Engine, request: Request) -> Response {
+async fn pass(engine: &PairedEngine, request: Request) -> Response {
     let mut response = engine.pass(request).await.into_response();
     response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     response
@@ -50,16 +50,14 @@ fn is_about_swarm(path: &str) -> bool {
     path.split('/').nth(1).is_some_and(|first| SWARM_PATHS.contains(&first))
 }
 
-async fn manages_same_swarm(context: &Context, engine: &Engine) -> bool {
+async fn manages_same_swarm(context: &Context, engine: &PairedEngine) -> bool {
     let Ok(daemon) = state::status(&context.backend).await else { return false };
-    let Ok(info) = engine.get_json("/info").await else { return false };
-    info.get("Swarm").is_some_and(|swarm| {
-        swarm["ControlAvailable"] == true && swarm["Cluster"]["ID"] == daemon.cluster_id
-    })
+    let Ok(info) = engine.client.info().await else { return false };
+    info.swarm.control_available && info.swarm.cluster.id == daemon.cluster_id
 }
 
 /// Returns the paired engine if it should answer a request for this path.
-async fn engine_for<'c>(context: &'c Context, path: &str) -> Option<&'c Engine> {
+async fn engine_for<'c>(context: &'c Context, path: &str) -> Option<&'c PairedEngine> {
     let engine = context.engine.as_ref()?;
     let enters_swarm = matches!(path, "/swarm/init" | "/swarm/join");
     if enters_swarm || !is_about_swarm(path) || context.backend.replica().is_some() {
@@ -70,8 +68,6 @@ async fn engine_for<'c>(context: &'c Context, path: &str) -> Option<&'c Engine> 
     if !is_outside && matches!(path, "/swarm/leave" | "/swarm/unlock") {
         return None;
     }
-    let info = engine.get_json("/info").await.ok()?;
-    let swarm = info.get("Swarm")?;
-    let is_member = swarm["LocalNodeState"].as_str().is_some_and(|state| state != "inactive");
-    (swarm["ControlAvailable"] == true || (is_outside && is_member)).then_some(engine)
+    let swarm = engine.client.info().await.ok()?.swarm;
+    (swarm.control_available || (is_outside && !swarm.is_inactive())).then_some(engine)
 }

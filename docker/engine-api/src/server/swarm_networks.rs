@@ -17,10 +17,10 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    engine::Engine,
+    engine::PairedEngine,
     error::ApiError,
     find::{Named as _, find},
-    networks::named,
+    networks::local_network,
     parameters::Filters,
 };
 use crate::{
@@ -188,7 +188,7 @@ fn is_excluded(network: &swarmkit::Network, filters: &Filters) -> bool {
 /// Replaces network names with the IDs that managers expect.
 pub async fn take_ids(
     swarm: &mut Swarm,
-    engine: Option<&Engine>,
+    engine: Option<&PairedEngine>,
     spec: &mut ServiceSpec<'_>,
 ) -> Result<(), ApiError> {
     for attachment in spec.task_template.networks.iter_mut().chain(&mut spec.networks) {
@@ -201,7 +201,7 @@ pub async fn take_ids(
 /// by the engine's IDs, which stand for the swarm's placeholders.
 async fn find_for_service(
     swarm: &mut Swarm,
-    engine: Option<&Engine>,
+    engine: Option<&PairedEngine>,
     target: &str,
 ) -> Result<swarmkit::Network, ApiError> {
     let not_found = match find(swarm, target).await {
@@ -209,8 +209,7 @@ async fn find_for_service(
         found => return found,
     };
     let Some(engine) = engine else { return Err(not_found) };
-    let local = named(engine, target).await.filter(|network| network["Scope"] == "local");
-    let Some(name) = local.as_ref().and_then(|network| network["Name"].as_str()) else {
+    let Some(skep_docker_client::Network { name, .. }) = local_network(engine, target).await else {
         return Err(not_found);
     };
 

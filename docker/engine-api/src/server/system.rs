@@ -9,6 +9,7 @@ use axum::{
 };
 use http::{HeaderName, HeaderValue, header};
 use serde_json::{Value, json};
+use skep_docker_client::{Version, typed};
 use skep_proto::skep::DaemonState;
 
 use super::{
@@ -38,7 +39,7 @@ pub async fn ping(State(context): State<Arc<Context>>) -> Response {
     ];
     let mut response = (headers, "OK").into_response();
     if let Some(engine) = &context.engine
-        && let Some(mut of_engine) = engine.ping().await
+        && let Some(mut of_engine) = engine.client.ping().await
     {
         for name in ["api-version", "builder-version", "docker-experimental"] {
             if let Some(value) = of_engine.remove(name) {
@@ -85,8 +86,9 @@ pub async fn version(State(context): State<Arc<Context>>) -> Response {
 
 /// Replaces the engine's range of API versions with the range that the pair accepts.
 fn set_accepted_range(fields: &mut Value) {
-    if let Some(newest) = fields["ApiVersion"].as_str() {
-        let newest = ApiVersion::reported(newest).map_or(NEWEST, |version| version.min(NEWEST));
+    let reported = typed::<Version>(fields).api_version;
+    if !reported.is_empty() {
+        let newest = ApiVersion::reported(&reported).map_or(NEWEST, |version| version.min(NEWEST));
         fields["ApiVersion"] = newest.to_string().into();
         fields["MinAPIVersion"] = OLDEST.to_string().into();
     }

@@ -1,16 +1,15 @@
 //! Decides whether a name or an ID means a container of the paired engine, or a task of the swarm.
 
-use axum::body::to_bytes;
-use http::StatusCode;
-use serde_json::Value;
+use std::time::Duration;
+
+use skep_docker_client::{Container, EngineError};
 use skep_objects::labels::COMPOSE_PROJECT;
 use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_request::Subject};
 
-use super::{Context, engine};
+use super::Context;
 
 /// The length of Docker's short ID.
 const ID_DIGITS_MIN: usize = 12;
-const INSPECTION_BYTES_MAX: usize = 4 << 20;
 
 /// Whether this can only be the ID of a container. A shorter text, such as `db`, can be a name.
 pub(super) fn is_container_id(given: &str) -> bool {
@@ -25,13 +24,12 @@ pub(super) async fn find_tasks(context: &Context, given: &str) -> Vec<TaskContai
         return Vec::new();
     }
     // As with Docker, a name comes before the beginning of an ID.
-    if local["Name"].as_str().and_then(|name| name.strip_prefix('/')) != Some(given) {
+    if local.name() != given {
         return list(context, given).await;
     }
 
     // A stopped container of Compose does not hide the task that has replaced it.
-    let project = local["Config"]["Labels"][COMPOSE_PROJECT].as_str();
-    let Some(project) = project.filter(|_| local["State"]["Running"] == false) else {
+    let Some(project) = local.label(COMPOSE_PROJECT).filter(|_| !local.state.running) else {
         return Vec::new();
     };
     let mut tasks = list(context, given).await;
@@ -40,16 +38,15 @@ pub(super) async fn find_tasks(context: &Context, given: &str) -> Vec<TaskContai
     tasks
 }
 
-/// Returns the paired engine's answer about a container, which can be an error. Returns `None` if
-/// the engine has no such container, or does not answer.
-async fn inspect(context: &Context, given: &str) -> Option<Value> {
-    let request = engine::get(&format!("/containers/{given}/json"));
-    let response = context.engine.as_ref()?.pass(request).await.ok()?;
-    if response.status() == StatusCode::NOT_FOUND {
-        return None;
+/// Inspects a container of the paired engine. One that the engine refuses to show is empty. Returns
+/// `None` if the engine has no such container, or does not answer.
+async fn inspect(context: &Context, given: &str) -> Option<Container> {
+    match context.engine.as_ref()?.client.within(Duration::MAX).container(given).await {
+        Err(error @ EngineError::Refused { .. }) if !error.is_not_found() => {
+            Some(Container::default())
+        }
+        found => found.ok(),
     }
-    let body = to_bytes(response.into_body(), INSPECTION_BYTES_MAX).await.unwrap_or_default();
-    Some(serde_json::from_slice(&body).unwrap_or_default())
 }
 
 async fn list(context: &Context, given: &str) -> Vec<TaskContainer> {

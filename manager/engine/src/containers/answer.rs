@@ -7,18 +7,18 @@ mod tests;
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use axum::{body::Body, response::Response};
+use axum::{
+    body::Body,
+    response::{IntoResponse as _, Response},
+};
 use futures::StreamExt as _;
 use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use serde_json::{Value, json};
 use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY, LISTENERS_QUERY};
-use skep_engine_api::server::{
-    engine::{self, CONTAINER_HEADERS, Engine},
-    error::ApiError,
-};
-use skep_objects::task::holder::is_holder;
+use skep_docker_client::{Container, EngineError, TASK_LABEL, optional};
+use skep_engine_api::server::engine::{self, CONTAINER_HEADERS, PairedEngine};
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
     ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,
@@ -27,20 +27,19 @@ use skep_proto::skep::{
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
 
-use super::{forward, request, sampler::ENGINE_STOPPED};
+use super::{checked_id, forward, request, sampler::ENGINE_STOPPED};
 use crate::{
     images::Images,
     local_engine::unit,
     machine::Machine,
     proxy::Proxy,
-    socket_mounts::TASK_LABEL,
     stops::{Stops, StrayStop},
-    volumes::{Volumes, docker::Docker},
+    volumes::Volumes,
 };
 
 #[derive(Clone)]
 pub struct Answerer {
-    pub engine: Engine,
+    pub engine: PairedEngine,
     pub images: Arc<Images>,
     pub volumes: Arc<Volumes>,
     pub proxy: Arc<Proxy>,
@@ -98,7 +97,7 @@ impl Answerer {
         }
 
         // All remaining commands need the engine.
-        if unit::is_stopped(self.engine.socket()).await {
+        if unit::is_stopped(self.engine.client.socket()).await {
             return Err(Status::unavailable(ENGINE_STOPPED));
         }
         if let Some(images) = &command.images {
@@ -123,8 +122,7 @@ impl Answerer {
             if volume.action() == Action::Dump {
                 let dump = volume.restic.get_or_insert_default();
                 let exec = ContainerCall::new(&dump.task_id, Operation::CreateExec);
-                let container = self.container(&exec, &dump.container_id).await?;
-                container["Id"].as_str().unwrap_or_default().clone_into(&mut dump.container_id);
+                dump.container_id = self.container(&exec, &dump.container_id).await?.id;
             }
             self.volumes.answer(&volume, sender, input).await?;
             sender.send(Kind::End(true)).await;
@@ -138,7 +136,7 @@ impl Answerer {
             id => id,
         };
         let container = self.container(&call, &given_id).await?;
-        let container_id = container["Id"].as_str().unwrap_or_default();
+        let container_id = &container.id;
         let mut response = match call.operation() {
             Operation::Forward => {
                 return pipe(
@@ -150,26 +148,8 @@ impl Answerer {
                 )
                 .await;
             }
-            Operation::State if call.query == IMAGE_COMMAND_QUERY => {
-                let id = container["Image"].as_str().unwrap_or_default();
-                let image = self.inspect("images", id.trim_start_matches("sha256:")).await?;
-                let config = &image["Config"];
-                let command =
-                    json!({ "ImageEntrypoint": config["Entrypoint"], "ImageCmd": config["Cmd"] });
-                axum::response::IntoResponse::into_response(axum::Json(command))
-            }
-            Operation::State if call.query == LISTENERS_QUERY => {
-                let listeners = json!({ "Listeners": super::listeners::of(&container).await });
-                axum::response::IntoResponse::into_response(axum::Json(listeners))
-            }
             Operation::State => {
-                let mut state = container["State"].clone();
-                // A holder's own check fails when it ends, and says nothing about the service.
-                if is_holder(&container) {
-                    state["Health"] = Value::Null;
-                }
-                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": state, "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });
-                axum::response::IntoResponse::into_response(axum::Json(state))
+                axum::Json(self.state(&call.query, container).await?).into_response()
             }
             Operation::PutArchive => {
                 let request = request::for_engine(&call, container_id)?
@@ -199,6 +179,32 @@ impl Answerer {
         }
     }
 
+    /// Answers the operation `State` with the fields of a `StateAnswer`. Docker's clients read the
+    /// others.
+    async fn state(&self, query: &str, mut container: Container) -> Result<Value, Status> {
+        let engine = &self.engine.client;
+        if query == IMAGE_COMMAND_QUERY {
+            let config = inspected(engine.image(&container.image_id).await)?.config;
+            return Ok(json!({ "ImageEntrypoint": config.entrypoint, "ImageCmd": config.cmd }));
+        }
+        if query == LISTENERS_QUERY {
+            return Ok(json!({ "Listeners": super::listeners::of(&container).await }));
+        }
+
+        // A holder's own check fails when it ends, and says nothing about the service.
+        if container.is_holder() {
+            container.state.health = None;
+        }
+        // Older engines set `OOMKilled` only when the container ends, but remember the event.
+        let events =
+            engine.past_events(&json!({ "event": ["oom"], "container": [container.id] })).await;
+        Ok(json!({
+            "Id": container.id, "Name": container.name, "State": container.state,
+            "HasOOMEvent": events.is_ok_and(|events| !events.is_empty()),
+            "Config": { "Tty": container.config.tty },
+        }))
+    }
+
     async fn serve_images(
         &self,
         command: &ImageCommand,
@@ -224,15 +230,16 @@ impl Answerer {
 
     /// Inspects the container that the call reaches, given that of the task. Fails unless it
     /// belongs to the call's task, and owns the exec that the call names.
-    async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
+    async fn container(&self, call: &ContainerCall, id: &str) -> Result<Container, Status> {
         let container = self.own_container(call, id).await?;
-        let container = if is_holder(&container) {
+        let container = if container.is_holder() {
             self.behind_holder(call, container).await?
         } else {
             container
         };
         if !call.exec_id.is_empty()
-            && self.inspect("exec", &call.exec_id).await?["ContainerID"] != container["Id"]
+            && inspected(self.engine.client.exec(checked_id(&call.exec_id)?).await)?.container_id
+                != container.id
         {
             return Err(Status::permission_denied("the exec is not one of the task"));
         }
@@ -240,11 +247,9 @@ impl Answerer {
     }
 
     /// Inspects a container. Fails unless it is that of the call's task.
-    async fn own_container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
-        let container = self.inspect("containers", id).await?;
-        if call.task_id.is_empty()
-            || container["Config"]["Labels"][TASK_LABEL] != call.task_id.as_str()
-        {
+    async fn own_container(&self, call: &ContainerCall, id: &str) -> Result<Container, Status> {
+        let container = inspected(self.engine.client.container(checked_id(id)?).await)?;
+        if call.task_id.is_empty() || container.task_id() != Some(&call.task_id) {
             return Err(Status::permission_denied("the container is not that of the task"));
         }
         Ok(container)
@@ -255,54 +260,33 @@ impl Answerer {
     async fn behind_holder(
         &self,
         call: &ContainerCall,
-        mut holder: Value,
-    ) -> Result<Value, Status> {
+        holder: Container,
+    ) -> Result<Container, Status> {
         if matches!(call.operation(), Operation::Logs | Operation::Attach | Operation::Resize) {
             return Ok(holder);
         }
-        let id = match self.engine.working_container(&holder).await {
+        let id = match self.engine.client.working_container(&holder).await {
             Ok(id) => id,
             Err(_) if call.operation() == Operation::State => return Ok(holder),
             Err(error) => return Err(Status::failed_precondition(error.to_string())),
         };
-        let mut real = self.inspect("containers", &id).await?;
-        real["NetworkSettings"] = holder["NetworkSettings"].take();
-        Ok(real)
+        let real = inspected(self.engine.client.container(&id).await)?;
+        Ok(Container { network_settings: holder.network_settings, ..real })
     }
 
     /// Looks up the ID of a task's container at the engine. The managers learn the ID only when the
     /// container starts.
     async fn container_of_task(&self, task_id: &str) -> Result<String, Status> {
-        let task_id = checked_task_id(task_id)?;
-        let filters = format!("%7B%22label%22:[%22{TASK_LABEL}%3D{task_id}%22]%7D");
-        let request = engine::get(&format!("/containers/json?all=1&filters={filters}"));
-        let found = self.engine.ask(request).await.map_err(failed)?;
+        let filters = json!({ "label": [format!("{TASK_LABEL}={}", checked_task_id(task_id)?)] });
+        let mut found = self.engine.client.containers(&filters).await.map_err(failed)?;
         // A real container is newer than its holder, and so is listed first.
-        let own = found.as_array().and_then(|all| all.last());
-        let id = own.and_then(|container| container["Id"].as_str()).map(str::to_owned);
-        id.ok_or_else(|| Status::not_found("the task has no container"))
+        found.pop().map(|it| it.id).ok_or_else(|| Status::not_found("the task has no container"))
     }
+}
 
-    /// Returns whether the engine has an out-of-memory event for the container. Older engines set
-    /// `OOMKilled` only when the container ends, but they remember their last 256 events.
-    async fn has_oom_event(&self, container_id: &str) -> bool {
-        let filters = json!({ "event": ["oom"], "container": [container_id] });
-        let events = Docker(self.engine.clone()).past_events(&filters).await;
-        events.is_ok_and(|events| !events.is_empty())
-    }
-
-    async fn inspect(&self, kind: &str, id: &str) -> Result<Value, Status> {
-        let found = self
-            .engine
-            .ask(engine::get(&format!("/{kind}/{}/json", request::checked_id(id)?)))
-            .await;
-        found.map_err(|error| match error.status() {
-            StatusCode::NOT_FOUND => {
-                Status::not_found("the task's container has stopped, or was removed")
-            }
-            _ => failed(error),
-        })
-    }
+fn inspected<T>(answer: Result<T, EngineError>) -> Result<T, Status> {
+    let found = optional(answer).map_err(failed)?;
+    found.ok_or_else(|| Status::not_found("the task's container has stopped, or was removed"))
 }
 
 fn checked_task_id(id: &str) -> Result<&str, Status> {
@@ -312,7 +296,7 @@ fn checked_task_id(id: &str) -> Result<&str, Status> {
     Ok(id)
 }
 
-fn failed(error: ApiError) -> Status {
+fn failed(error: impl ToString) -> Status {
     Status::unavailable(error.to_string())
 }
 

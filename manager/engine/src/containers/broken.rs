@@ -7,8 +7,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use serde_json::Value;
-use skep_engine_api::server::engine::{Engine, post};
+use skep_docker_client::Engine;
 use tracing::warn;
 
 /// The engine's error for the counters of a container that has lost its network namespace.
@@ -36,8 +35,7 @@ impl BrokenContainers {
 /// Kills a broken container. If that fails, the next sample confirms it again.
 pub async fn kill(engine: &Engine, id: &str) {
     warn!(container = id, "the engine has removed the network of a running task; killing it");
-    let request = post(&format!("/containers/{id}/kill"), &Value::Null);
-    if let Err(error) = engine.call(request, KILL_TIMEOUT).await {
+    if let Err(error) = engine.within(KILL_TIMEOUT).act(id, "kill").await {
         warn!(container = id, %error, "cannot kill a broken container");
     }
 }

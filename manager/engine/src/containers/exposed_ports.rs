@@ -2,25 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use skep_docker_client::ContainerSummary;
 
-use crate::socket_mounts::TASK_LABEL;
-
-/// Returns the task ID and port of each container in the engine's list that has exactly one TCP
-/// port.
-pub fn in_list(listed: &Value) -> impl Iterator<Item = (String, u32)> {
-    listed.as_array().into_iter().flatten().filter_map(|container| {
-        let task_id = container["Labels"][TASK_LABEL].as_str()?;
+/// Returns the task ID and port of each container that has exactly one TCP port.
+pub fn in_list(listed: &[ContainerSummary]) -> impl Iterator<Item = (String, u32)> {
+    listed.iter().filter_map(|container| {
         // A published port is listed once for each address family.
-        let tcp = container["Ports"].as_array()?.iter().filter(|port| port["Type"] == "tcp");
-        let ports = BTreeSet::from_iter(tcp.filter_map(|port| port["PrivatePort"].as_u64()));
-        let only = *ports.first().filter(|_| ports.len() == 1)?;
-        Some((task_id.to_owned(), u32::try_from(only).ok()?))
+        let tcp = container.ports.iter().filter(|port| port.protocol == "tcp");
+        let ports = BTreeSet::from_iter(tcp.map(|port| port.private_port));
+        Some((container.task_id()?.to_owned(), *ports.first().filter(|_| ports.len() == 1)?))
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use skep_docker_client::TASK_LABEL;
+
     use serde_json::json;
 
     use super::*;
@@ -37,6 +34,9 @@ mod tests {
             container("one", &[(3000, "tcp"), (3000, "tcp"), (53, "udp")]),
             container("two", &[(80, "tcp"), (443, "tcp")]),
         ]);
-        assert_eq!(Vec::from_iter(in_list(&listed)), [("one".to_owned(), 3000)]);
+        assert_eq!(
+            Vec::from_iter(in_list(&skep_docker_client::typed::<Vec<_>>(&listed))),
+            [("one".to_owned(), 3000)]
+        );
     }
 }

@@ -7,8 +7,7 @@ use std::{
     time::Duration,
 };
 
-use serde_json::Value;
-
+use skep_docker_client::Container;
 use tonic::Status;
 
 use crate::net_namespace;
@@ -16,15 +15,12 @@ use crate::net_namespace;
 /// The connection does not leave the machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to a TCP port of a container. `container` is the engine's description of it.
-pub async fn connect(container: &Value, port: u32) -> Result<tokio::net::TcpStream, Status> {
+/// Connects to a TCP port of a container.
+pub async fn connect(container: &Container, port: u32) -> Result<tokio::net::TcpStream, Status> {
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument("invalid port"))?;
 
-    let networks = container["NetworkSettings"]["Networks"]
-        .as_object()
-        .into_iter()
-        .flat_map(|networks| networks.values());
-    let of_container = networks.filter_map(|network| network["IPAddress"].as_str()?.parse().ok());
+    let endpoints = container.network_settings.networks.values();
+    let of_container = endpoints.filter_map(|endpoint| endpoint.ip_address.parse().ok());
     let addrs: Vec<IpAddr> = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
         .into_iter()
         .chain(of_container)

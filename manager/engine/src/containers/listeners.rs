@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use serde_json::Value;
+use skep_docker_client::Container;
 
 use crate::net_namespace;
 
@@ -16,7 +16,7 @@ const LISTENERS_MAX: usize = 1_000;
 
 /// Returns the TCP addresses on which a container listens. Returns `None` if it is not running, or
 /// this process cannot enter its namespace.
-pub async fn of(container: &Value) -> Option<Vec<SocketAddr>> {
+pub async fn of(container: &Container) -> Option<Vec<SocketAddr>> {
     net_namespace::run(container, of_this_thread).await.ok()?
 }
 

@@ -23,7 +23,7 @@ use skep_agent::{
 };
 use skep_api::BULK_ALPN;
 use skep_ca::{PeerName, connect};
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_node::{
     address::AddressState,
     config::Config,
@@ -39,7 +39,6 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
-pub use self::request::checked_id;
 use crate::{
     foreign_writers,
     images::Images,
@@ -54,6 +53,8 @@ use crate::{
     strays::Strays,
     volumes::Volumes,
 };
+
+pub use self::request::checked_id;
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
@@ -142,7 +143,7 @@ fn serve(
         proxy,
         stops: strays.stops.clone(),
         volumes: volumes.clone(),
-        engine: engine.clone(),
+        engine: skep_engine_api::server::engine::PairedEngine::new(engine.socket()),
         images: images.clone(),
         access,
     };

@@ -6,13 +6,14 @@ use http::{
     header::{CONNECTION, CONTENT_TYPE, UPGRADE},
 };
 use serde_json::json;
+use skep_docker_client::is_generated_id;
 use skep_engine_api::server::engine;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tonic::Status;
 
 /// Checks that `id` is the full ID of a container or an exec, and returns it.
 pub fn checked_id(id: &str) -> Result<&str, Status> {
-    if id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    if is_generated_id(id) {
         Ok(id)
     } else {
         Err(Status::invalid_argument("invalid ID of a container or an exec"))

@@ -1,7 +1,7 @@
 //! The engine's counters for one container, and the usage between two readings, computed as
 //! `docker stats` does.
 
-use serde_json::Value;
+use skep_docker_client::Stats;
 use skep_proto::skep::ResourceUsage;
 
 #[derive(Clone, Copy, Debug)]
@@ -16,35 +16,20 @@ pub struct Sample {
 
 impl Sample {
     /// Reads a response of `/containers/ID/stats`. `None` for a container that has stopped.
-    pub fn of(stats: &Value) -> Option<Sample> {
-        let (cpu, memory) = (&stats["cpu_stats"], &stats["memory_stats"]);
-        let cores = cpu["online_cpus"].as_u64().filter(|cores| *cores > 0)?;
-        // The names of cgroup v1 and v2.
-        let inactive = ["total_inactive_file", "inactive_file"]
-            .into_iter()
-            .find_map(|name| memory["stats"][name].as_u64());
-        let used = memory["usage"].as_u64().unwrap_or(0);
-        let network = |name: &str| {
-            sum(stats["networks"]
-                .as_object()
-                .into_iter()
-                .flat_map(|all| all.values())
-                .map(|one| &one[name]))
-        };
+    pub fn of(stats: &Stats) -> Option<Sample> {
+        let (cpu, memory) = (&stats.cpu_stats, &stats.memory_stats);
+        let inactive = memory.stats.total_inactive_file.unwrap_or(memory.stats.inactive_file);
         let disk = |operation: &str| {
-            let all =
-                stats["blkio_stats"]["io_service_bytes_recursive"].as_array().into_iter().flatten();
-            sum(all
-                .filter(|one| {
-                    one["op"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(operation))
-                })
-                .map(|one| &one["value"]))
+            let all = stats.blkio_stats.io_service_bytes_recursive.iter();
+            sum(all.filter(|it| it.op.eq_ignore_ascii_case(operation)).map(|it| it.value))
         };
+        let received = sum(stats.networks.values().map(|it| it.rx_bytes));
+        let sent = sum(stats.networks.values().map(|it| it.tx_bytes));
         Some(Sample {
-            nanos: cpu["system_cpu_usage"].as_u64()? / cores,
-            cpu_nanos: cpu["cpu_usage"]["total_usage"].as_u64()?,
-            memory_bytes: used.checked_sub(inactive.unwrap_or(0)).unwrap_or(used),
-            bytes: [network("rx_bytes"), network("tx_bytes"), disk("read"), disk("write")],
+            nanos: cpu.system_cpu_usage?.checked_div(cpu.online_cpus)?,
+            cpu_nanos: cpu.cpu_usage.total_usage,
+            memory_bytes: memory.usage.checked_sub(inactive).unwrap_or(memory.usage),
+            bytes: [received, sent, disk("read"), disk("write")],
         })
     }
 
@@ -67,13 +52,14 @@ impl Sample {
     }
 }
 
-fn sum<'v>(numbers: impl Iterator<Item = &'v Value>) -> u64 {
-    numbers.filter_map(Value::as_u64).fold(0, u64::saturating_add)
+fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
+    numbers.fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_docker_client::typed;
 
     use super::*;
 
@@ -87,7 +73,7 @@ mod tests {
                     "networks": { "eth0": { "rx_bytes": seconds, "tx_bytes": 0 }, "eth1": { "rx_bytes": seconds, "tx_bytes": 3 * seconds } },
                     "blkio_stats": { "io_service_bytes_recursive": [{ "op": read, "value": 7 * seconds }, { "op": "Total", "value": 7 * seconds }] },
                 });
-                Sample::of(&stats).unwrap()
+                Sample::of(&typed(&stats)).unwrap()
             };
             assert_eq!(
                 sample(15).usage_since(&sample(10)).unwrap().values(),
@@ -96,9 +82,9 @@ mod tests {
             assert_eq!(sample(10).usage_since(&sample(10)), None);
         }
         assert!(
-            Sample::of(
+            Sample::of(&typed(
                 &json!({ "cpu_stats": { "cpu_usage": { "total_usage": 0 } }, "memory_stats": {} })
-            )
+            ))
             .is_none()
         );
     }

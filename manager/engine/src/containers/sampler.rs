@@ -6,11 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use http::StatusCode;
 use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
-use skep_engine_api::server::{
-    engine::{Engine, get},
-    error::ApiError,
-};
-use skep_objects::task::holder::is_holder;
+use skep_docker_client::{ContainerSummary, Engine, EngineError, Stats};
 use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
 use tokio::{
     net::UnixStream,
@@ -28,7 +24,6 @@ use crate::{
     local_engine::unit,
     machine::{Machine, large_logs, load::LoadMeter},
     pace::Pace,
-    socket_mounts::TASK_LABEL,
     volumes::anonymous,
 };
 
@@ -143,10 +138,13 @@ impl Sampler {
 
     /// Lists the containers. While the engine is silent, the reports continue and say for how long:
     /// without them, the machine would look as if it were down.
-    async fn list(&mut self, report: &watch::Sender<NodeReport>) -> Result<Value, ApiError> {
+    async fn list(
+        &mut self,
+        report: &watch::Sender<NodeReport>,
+    ) -> Result<Vec<ContainerSummary>, EngineError> {
         let started = Instant::now();
         let since = self.silent_since.unwrap_or(started);
-        let mut asked = pin!(self.engine.ask(get("/containers/json")));
+        let mut asked = pin!(self.engine.running_containers(&Value::Null));
         let answer = loop {
             if let Ok(answer) = timeout(REPORT_INTERVAL, asked.as_mut()).await {
                 break answer;
@@ -159,15 +157,18 @@ impl Sampler {
         answer
     }
 
-    async fn report(&mut self, report: &watch::Sender<NodeReport>) -> Result<NodeReport, ApiError> {
+    async fn report(
+        &mut self,
+        report: &watch::Sender<NodeReport>,
+    ) -> Result<NodeReport, EngineError> {
         let known = self.folders.take();
         let listed = self.list(report).await?;
 
         // Fetch the counters of all containers in which tasks work.
-        let containers = listed.as_array().into_iter().flatten().filter(|one| !is_holder(one));
+        let containers = listed.iter().filter(|one| !one.is_holder());
         let requests: Vec<_> = containers
             .filter_map(|one| {
-                let (id, task_id) = (one["Id"].as_str()?, one["Labels"][TASK_LABEL].as_str()?);
+                let (id, task_id) = (one.id.as_str(), one.task_id()?);
                 Some(counters(&self.engine, id).map(move |stats| (id, task_id, stats)))
             })
             .collect();
@@ -201,7 +202,7 @@ impl Sampler {
             None => Folders::of(&self.engine).await?,
         };
         let (disk, image_disk) = (space(&folders.data).await, space(&folders.images).await);
-        let anonymous_volumes = anonymous::in_list(&listed, &folders.data).await;
+        let anonymous_volumes = anonymous::with_files(&listed, &folders.data).await;
         let large_logs = large_logs::in_list(&listed, &folders.data).await;
         self.folders = Some(folders);
 
@@ -224,12 +225,11 @@ async fn has_full_backlog(engine: &Engine) -> bool {
     connected.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
-async fn counters(engine: &Engine, container_id: &str) -> Result<Option<Sample>, ApiError> {
+async fn counters(engine: &Engine, container_id: &str) -> Result<Option<Sample>, EngineError> {
     let path = format!("/containers/{container_id}/stats?stream=false&one-shot=true");
-    let stats = engine.ask(get(&path)).await?;
-    // The engine sends status 200 before it reads the counters, so an error can follow it.
-    match stats["message"].as_str() {
-        Some(error) => Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error)),
+    let stats: Stats = engine.get(&path).await?;
+    match stats.message {
+        Some(message) => Err(EngineError::Refused { status: StatusCode::OK, message }),
         None => Ok(Sample::of(&stats)),
     }
 }

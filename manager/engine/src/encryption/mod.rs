@@ -9,7 +9,7 @@ mod networks;
 
 use std::{future::pending, sync::Weak, time::Duration};
 
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_firewall::{
     changes::Changes,
     encryption::{EngineRules, Tables, Traffic},

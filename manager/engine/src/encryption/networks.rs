@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use skep_engine_api::server::engine::{Engine, get};
+use skep_docker_client::{Engine, Network};
 use skep_objects::network::{VXLAN_IDS_OPTION, overlay::ENCRYPTED_OPTION};
 use tokio::{sync::Notify, time::sleep};
 
-use crate::{local_engine::unit, pace::filtered_events};
+use crate::local_engine::unit;
 
 /// An engine that has just started takes longer than this to run its first task.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ pub async fn follow(engine: &Engine, changed: &Notify) {
     let filters = json!({ "type": ["network"], "event": ["create", "destroy"] });
     loop {
         if !unit::is_stopped(engine.socket()).await
-            && let Ok(events) = filtered_events(engine, &filters).await
+            && let Ok(events) = engine.changes(&filters).await
         {
             changed.notify_one();
             let mut events = pin!(events);
@@ -36,13 +36,13 @@ pub async fn encrypted_ids(engine: &Engine) -> Option<BTreeSet<u32>> {
     if unit::is_stopped(engine.socket()).await {
         return None;
     }
-    Some(ids_in(engine.ask(get("/networks")).await.ok()?.as_array()?))
+    Some(ids_in(&engine.networks(&Value::Null).await.ok()?))
 }
 
-fn ids_in(networks: &[Value]) -> BTreeSet<u32> {
-    let overlays = networks.iter().filter(|network| network["Driver"] == "overlay");
-    let encrypted = overlays.filter(|network| network["Options"][ENCRYPTED_OPTION].is_string());
-    let lists = encrypted.filter_map(|network| network["Options"][VXLAN_IDS_OPTION].as_str());
+fn ids_in(networks: &[Network]) -> BTreeSet<u32> {
+    let overlays = networks.iter().filter(|network| network.driver == "overlay");
+    let encrypted = overlays.filter(|network| network.options.contains_key(ENCRYPTED_OPTION));
+    let lists = encrypted.filter_map(|network| network.options.get(VXLAN_IDS_OPTION));
     lists.flat_map(|list| list.split(',')).filter_map(|id| id.parse().ok()).collect()
 }
 
@@ -59,6 +59,9 @@ mod tests {
             json!({ "Driver": "bridge", "Options": null }),
         ];
 
-        assert_eq!(ids_in(&networks), [4097, 4098, 4099].into());
+        assert_eq!(
+            ids_in(&networks.map(|it| skep_docker_client::typed(&it))),
+            [4097, 4098, 4099].into()
+        );
     }
 }

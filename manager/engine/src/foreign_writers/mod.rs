@@ -90,11 +90,11 @@ impl Watch {
             return;
         }
         let Ok(Some(run)) = stops.running(&suspect.container_id).await else { return };
-        if std::mem::replace(&mut self.pid, run.pid()) == run.pid() {
+        if std::mem::replace(&mut self.pid, run.state.pid) == run.state.pid {
             return;
         }
         let (id, path) = (suspect.container_id.clone(), suspect.path.clone());
-        match spawn_blocking(move || Writes::watch(&id, run.pid(), &path)).await {
+        match spawn_blocking(move || Writes::watch(&id, run.state.pid, &path)).await {
             Ok(Ok(writes)) => self.writes = Some(Arc::new(writes)),
             Ok(Err(error)) => debug!(suspect.container_id, %error, "cannot watch its writes"),
             Err(_) => {}

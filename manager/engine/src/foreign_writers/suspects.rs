@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use skep_docker_client::{ContainerSummary, Mount};
 use skep_docker_json::image::ImageReference;
 use skep_objects::volumes::host_paths::is_of_system;
 use skep_proto::skep::{ForeignWriter, foreign_writer::Kind};
-
-use crate::volumes::{anonymous::Mount, docker::Container};
 
 const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 
@@ -28,7 +27,7 @@ impl Suspect {
 }
 
 /// Returns a suspect for each such container, service and piece of data, apart from [`copies`].
-pub fn suspects(containers: &[Container]) -> Vec<Suspect> {
+pub fn suspects(containers: &[ContainerSummary]) -> Vec<Suspect> {
     let others = Vec::from_iter(others(containers));
     let mut suspects = Vec::new();
     for task in containers.iter().filter(|container| container.is_task()) {
@@ -59,7 +58,7 @@ pub fn suspects(containers: &[Container]) -> Vec<Suspect> {
 
 /// Returns the data of each service that Compose runs. A service of the swarm with the same name
 /// may be stopped, and so have no container to compare with.
-pub fn copies(containers: &[Container]) -> Vec<ForeignWriter> {
+pub fn copies(containers: &[ContainerSummary]) -> Vec<ForeignWriter> {
     let mut copies = Vec::new();
     for other in others(containers) {
         let Some(service) = compose_service(other) else { continue };
@@ -69,11 +68,11 @@ pub fn copies(containers: &[Container]) -> Vec<ForeignWriter> {
     copies
 }
 
-fn others(containers: &[Container]) -> impl Iterator<Item = &Container> {
+fn others(containers: &[ContainerSummary]) -> impl Iterator<Item = &ContainerSummary> {
     containers.iter().filter(|container| !container.is_task() && container.is_running())
 }
 
-fn writer(container: &Container, service: &str, data: &Mount, kind: Kind) -> ForeignWriter {
+fn writer(container: &ContainerSummary, service: &str, data: &Mount, kind: Kind) -> ForeignWriter {
     let name =
         if data.name.is_empty() { data.source.to_string_lossy() } else { (&data.name).into() };
     ForeignWriter {
@@ -84,8 +83,8 @@ fn writer(container: &Container, service: &str, data: &Mount, kind: Kind) -> For
     }
 }
 
-fn writable(container: &Container) -> impl Iterator<Item = &Mount> {
-    container.mounts.iter().flatten().filter(|mount| mount.is_writable)
+fn writable(container: &ContainerSummary) -> impl Iterator<Item = &Mount> {
+    container.mounts.iter().filter(|mount| mount.is_writable)
 }
 
 fn is_data(mount: &Mount) -> bool {
@@ -108,15 +107,15 @@ fn path_of(data: &Mount, mount: &Mount) -> Option<PathBuf> {
 }
 
 /// If `docker compose up` has started the container, returns the name of its service in a swarm.
-fn compose_service(container: &Container) -> Option<String> {
+fn compose_service(container: &ContainerSummary) -> Option<String> {
     let label = |name: &str| container.label(&format!("com.docker.compose.{name}"));
     let (project, key) = label("project").zip(label("service"))?;
     (label("oneoff")? == "False").then(|| format!("{project}_{}", key.replace('.', "-")))
 }
 
 /// Whether the containers run the same image, in any version.
-fn has_same_image(one: &Container, other: &Container) -> bool {
-    let name = |container: &Container| {
+fn has_same_image(one: &ContainerSummary, other: &ContainerSummary) -> bool {
+    let name = |container: &ContainerSummary| {
         let reference = ImageReference::parse(&container.image)?;
         (reference.path != "sha256").then(|| reference.repository())
     };
@@ -128,10 +127,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::socket_mounts::TASK_LABEL;
+    use skep_docker_client::TASK_LABEL;
 
     /// Builds a running container from a mount in the syntax of `docker run -v`.
-    fn container(name: &str, labels: Value, mount: &str) -> Container {
+    fn container(name: &str, labels: Value, mount: &str) -> ContainerSummary {
         let parts = Vec::from_iter(mount.split(':'));
         let (volume, source) = match parts[0] {
             path if path.starts_with('/') => ("", path.to_owned()),
@@ -142,7 +141,7 @@ mod tests {
         serde_json::from_value(listed).unwrap()
     }
 
-    fn task(id: &str, mount: &str) -> Container {
+    fn task(id: &str, mount: &str) -> ContainerSummary {
         container(id, json!({ TASK_LABEL: id, SERVICE_NAME_LABEL: "shop_db" }), mount)
     }
 
@@ -167,7 +166,7 @@ mod tests {
         }
     }
 
-    fn of_compose(service: &str, is_one_off: &str, mount: &str) -> Container {
+    fn of_compose(service: &str, is_one_off: &str, mount: &str) -> ContainerSummary {
         let labels = json!({
             "com.docker.compose.project": "shop",
             "com.docker.compose.service": service,

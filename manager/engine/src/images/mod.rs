@@ -10,18 +10,14 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use skep_engine_api::server::{
-    engine::{Engine, get},
-    error::ApiError,
-};
+use serde_json::{Value, json};
+use skep_docker_client::{Engine, EngineError, optional};
 use skep_proto::skep::{ImageCommand, NodeImages};
 use tracing::debug;
 
-use self::record::{Container, Image, Record};
+use self::record::{Record, tags};
 use crate::{
     disks::{self, Folders},
     local_engine::unit,
@@ -36,9 +32,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The timeout of a call to the engine. A slow disk needs this long to remove a large image, or to
 /// list thousands.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(300);
-/// The filter `{"event":["pull","push"]}`.
-const TRANSFERS: &str = "%7B%22event%22:[%22pull%22,%22push%22]%7D";
-const ALL_CONTAINERS: &str = "/containers/json?all=1";
 
 pub struct Images {
     engine: Engine,
@@ -51,7 +44,11 @@ impl Images {
     /// images are kept.
     pub fn new(engine: Engine, file: PathBuf) -> Images {
         let stored = std::fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        Images { engine, file, record: Mutex::new(stored.unwrap_or_default()) }
+        Images {
+            engine: engine.within(ENGINE_TIMEOUT),
+            file,
+            record: Mutex::new(stored.unwrap_or_default()),
+        }
     }
 
     /// Keeps the record current. Never returns; safe to drop.
@@ -70,15 +67,14 @@ impl Images {
     }
 
     async fn update(&self, since: u64, until: u64, saved: &mut Record) -> anyhow::Result<()> {
-        let containers: Vec<Container> = self.read(ALL_CONTAINERS).await?;
+        let containers = self.engine.containers(&Value::Null).await?;
         self.record.lock().add_tasks(&containers);
-        let events = get(&format!("/events?since={since}&until={until}&filters={TRANSFERS}"));
-        let events = self.engine.call(events, ENGINE_TIMEOUT).await?;
-        for event in serde_json::Deserializer::from_slice(&events).into_iter::<Value>() {
-            let event = event?;
-            let Some(name) = event["Actor"]["ID"].as_str() else { continue };
-            if let Ok(image) = self.read::<Image>(&format!("/images/{name}/json")).await {
-                self.record.lock().set_in_registry(image.id, name);
+        let transfers = json!({ "event": ["pull", "push"] });
+        for event in
+            self.engine.events_between(&since.to_string(), &until.to_string(), &transfers).await?
+        {
+            if let Ok(image) = self.engine.image(&event.actor.id).await {
+                self.record.lock().set_in_registry(image.id, &event.actor.id);
             }
         }
         let record = self.record.lock().clone();
@@ -92,47 +88,40 @@ impl Images {
     }
 
     /// Lists the images that may be removed, or removes one of them.
-    pub async fn answer(&self, command: &ImageCommand) -> Result<NodeImages, ApiError> {
+    pub async fn answer(&self, command: &ImageCommand) -> Result<NodeImages, EngineError> {
         let folders = Folders::of(&self.engine).await?;
         let mut images = Vec::new();
         if command.remove_id.is_empty() {
-            let all: Vec<Image> = self.read("/images/json").await?;
-            let containers: Vec<Container> = self.read(ALL_CONTAINERS).await?;
+            let all = self.engine.images(&Value::Null).await?;
+            let containers = self.engine.containers(&Value::Null).await?;
             let mut record = self.record.lock();
             record.retain(&all);
             images = record.removable(&all, &containers, folders.is_containerd);
         } else {
-            match self.remove(&command.remove_id, &folders).await {
-                Err(error) if error.status() != StatusCode::NOT_FOUND => return Err(error),
-                _ => {}
-            }
+            optional(self.remove(&command.remove_id, &folders).await)?;
         }
         Ok(NodeImages { images, disk: disks::space(&folders.images).await })
     }
 
-    async fn remove(&self, id: &str, folders: &Folders) -> Result<(), ApiError> {
+    async fn remove(&self, id: &str, folders: &Folders) -> Result<(), EngineError> {
         if !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b':') {
-            return Err(ApiError::bad_request("invalid ID of an image"));
+            return Err(EngineError::Refused {
+                status: StatusCode::BAD_REQUEST,
+                message: "invalid ID of an image".into(),
+            });
         }
-        let image: Image = self.read(&format!("/images/{id}/json")).await?;
-        let containers: Vec<Container> = self.read(ALL_CONTAINERS).await?;
+        let image = self.engine.image(id).await?;
+        let containers = self.engine.containers(&Value::Null).await?;
         let only = std::slice::from_ref(&image);
         if self.record.lock().removable(only, &containers, folders.is_containerd).is_empty() {
-            return Err(ApiError::new(StatusCode::CONFLICT, format!("image {id} is in use again")));
+            let message = format!("image {id} is in use again");
+            return Err(EngineError::Refused { status: StatusCode::CONFLICT, message });
         }
         // Without force, the engine removes no image that has several tags.
-        let names: Vec<&String> = image.tags().skip(1).chain([&image.id]).collect();
-        for name in names {
-            let mut request = get(&format!("/images/{name}?noprune=1"));
-            *request.method_mut() = Method::DELETE;
-            self.engine.call(request, ENGINE_TIMEOUT).await?;
+        for name in Vec::from_iter(tags(&image).skip(1).chain([&image.id])) {
+            self.engine.untag(name).await?;
         }
         Ok(())
-    }
-
-    async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        let json = self.engine.call(get(path), ENGINE_TIMEOUT).await?;
-        serde_json::from_slice(&json).map_err(|error| self.engine.failed(&error.to_string()))
     }
 }
 

@@ -1,33 +1,11 @@
 //! Which images tasks have used on this node, and so which may be removed. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use skep_docker_client::{ContainerSummary, Image};
 use skep_engine_api::shapes::image::ImageReference;
 use skep_proto::skep::NodeImage;
-
-use crate::socket_mounts::TASK_LABEL;
-
-/// A container, as the engine lists it.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Container {
-    #[serde(rename = "ImageID")]
-    pub image_id: String,
-    image: String,
-    created: i64,
-    labels: Option<HashMap<String, String>>,
-}
-
-/// An image, as the engine lists or inspects it.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Image {
-    pub id: String,
-    repo_tags: Option<Vec<String>>,
-    repo_digests: Option<Vec<String>>,
-    size: i64,
-}
 
 /// By the ID of the image.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -44,22 +22,20 @@ struct Entry {
     tags: BTreeSet<String>,
 }
 
-impl Image {
-    /// Returns the names by which a task or a user can refer to the image, tags first.
-    pub fn references(&self) -> impl Iterator<Item = &String> {
-        let names = self.repo_tags.iter().chain(&self.repo_digests).flatten();
-        // The containerd store can list a digest without its repository.
-        names.filter(|name| !name.starts_with("sha256:") && ImageReference::parse(name).is_some())
-    }
+/// Returns the names by which a task or a user can refer to the image, tags first.
+fn references(image: &Image) -> impl Iterator<Item = &String> {
+    let names = image.repo_tags.iter().chain(&image.repo_digests);
+    // The containerd store can list a digest without its repository.
+    names.filter(|name| !name.starts_with("sha256:") && ImageReference::parse(name).is_some())
+}
 
-    pub fn tags(&self) -> impl Iterator<Item = &String> {
-        self.references().filter(|name| !name.contains('@'))
-    }
+pub fn tags(image: &Image) -> impl Iterator<Item = &String> {
+    references(image).filter(|name| !name.contains('@'))
+}
 
-    fn has_one_repository(&self) -> bool {
-        let references = self.references().filter_map(|name| ImageReference::parse(name));
-        references.map(|reference| reference.repository()).collect::<BTreeSet<_>>().len() <= 1
-    }
+fn has_one_repository(image: &Image) -> bool {
+    let parsed = references(image).filter_map(|name| ImageReference::parse(name));
+    parsed.map(|reference| reference.repository()).collect::<BTreeSet<_>>().len() <= 1
 }
 
 /// Normalizes an image name to `REPOSITORY:TAG`, as the engine lists it.
@@ -69,11 +45,8 @@ fn tag(name: &str) -> Option<String> {
 }
 
 impl Record {
-    pub fn add_tasks(&mut self, containers: &[Container]) {
-        let is_task = |container: &&Container| {
-            container.labels.as_ref().is_some_and(|labels| labels.contains_key(TASK_LABEL))
-        };
-        for container in containers.iter().filter(is_task) {
+    pub fn add_tasks(&mut self, containers: &[ContainerSummary]) {
+        for container in containers.iter().filter(|container| container.is_task()) {
             let entry = self.0.entry(container.image_id.clone()).or_default();
             entry.used_at = entry.used_at.max(Some(container.created));
             entry.tags.extend(tag(&container.image));
@@ -97,7 +70,7 @@ impl Record {
     pub fn removable(
         &self,
         images: &[Image],
-        containers: &[Container],
+        containers: &[ContainerSummary],
         is_containerd: bool,
     ) -> Vec<NodeImage> {
         let in_use: BTreeSet<&String> =
@@ -111,16 +84,16 @@ impl Record {
 
     fn candidate(&self, image: &Image, is_containerd: bool) -> Option<NodeImage> {
         let entry = self.0.get(&image.id).cloned().unwrap_or_default();
-        let has_tag = image.tags().next().is_some();
-        let has_digest = image.references().any(|name| name.contains('@'));
+        let has_tag = tags(image).next().is_some();
+        let has_digest = references(image).any(|name| name.contains('@'));
         // The containerd store shows a digest for each tag, also of an image that was built here.
         let can_be_pulled = entry.is_in_registry || has_digest && !(is_containerd && has_tag);
         let was_used = entry.used_at.is_some();
         let is_renamed =
-            !image.has_one_repository() || image.tags().any(|tag| !entry.tags.contains(tag));
+            !has_one_repository(image) || tags(image).any(|tag| !entry.tags.contains(tag));
         (can_be_pulled && (was_used || !has_tag) && !is_renamed).then(|| NodeImage {
             id: image.id.clone(),
-            references: image.references().cloned().collect(),
+            references: references(image).cloned().collect(),
             size_bytes: image.size.try_into().unwrap_or(0),
             was_used,
         })
@@ -129,23 +102,29 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
+    use skep_docker_client::TASK_LABEL;
+
     use super::*;
 
     fn image(id: &str, tags: &[&str], has_digest: bool) -> Image {
         Image {
             id: id.into(),
-            repo_tags: Some(tags.iter().map(|tag| (*tag).into()).collect()),
-            repo_digests: has_digest.then(|| vec![format!("app@sha256:{}", "0".repeat(64))]),
+            repo_tags: tags.iter().map(|tag| (*tag).into()).collect(),
+            repo_digests: Vec::from_iter(
+                has_digest.then(|| format!("app@sha256:{}", "0".repeat(64))),
+            ),
             size: 1,
+            ..Default::default()
         }
     }
 
-    fn task(image: &str, created: i64) -> Container {
-        Container {
+    fn task(image: &str, created: i64) -> ContainerSummary {
+        ContainerSummary {
             image_id: image.into(),
             image: "app:1".into(),
             created,
-            labels: Some([(TASK_LABEL.into(), String::new())].into()),
+            labels: [(TASK_LABEL.into(), String::new())].into(),
+            ..Default::default()
         }
     }
 
@@ -175,7 +154,7 @@ mod tests {
 
     #[test]
     fn an_image_that_somebody_uses_by_hand_is_not_offered() {
-        let by_hand = Container { labels: Some(HashMap::new()), ..task("a", 1) };
+        let by_hand = ContainerSummary { labels: BTreeMap::new(), ..task("a", 1) };
         for (container, tags, is_offered) in [
             (task("a", 1), &["app:1"][..], true),
             (by_hand, &["app:1"], false),

@@ -6,7 +6,7 @@ use axum::{Json, Router, extract::Request};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_proto::skep::ImageCommand;
 use tokio::net::UnixListener;
 

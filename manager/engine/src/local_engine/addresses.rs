@@ -8,6 +8,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use skep_docker_client::Info;
 use skep_firewall::changes::Changes;
 use skep_host::spawn_blocking;
 use skep_node::engine::EngineAddresses;
@@ -15,8 +16,6 @@ use skep_objects::network::encryption::is_public;
 use skep_proto::skep::MachineRoutes;
 use tokio::time::sleep;
 use tracing::debug;
-
-use super::step::EngineInfo;
 
 /// The engine's swarm state file, relative to its data folder.
 pub const STATE_FILE: &str = "swarm/docker-state.json";
@@ -32,7 +31,7 @@ struct StateFile {
 
 /// Reads the engine's addresses from its state file. Returns `None` if the engine is in no swarm,
 /// or its data folder cannot be read.
-pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
+pub async fn read(engine: &Info) -> Option<EngineAddresses> {
     if engine.swarm.is_inactive() {
         return None;
     }
@@ -48,7 +47,7 @@ pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
 
 /// Returns the engine's address for overlay traffic, if it is public or not the advertised one.
 /// Managers otherwise see only the address from which the engine calls them.
-pub async fn notable_data_path(engine: &EngineInfo) -> Option<String> {
+pub async fn notable_data_path(engine: &Info) -> Option<String> {
     let EngineAddresses { advertise_ip, data_path_ip, .. } = read(engine).await?;
     data_path_ip.filter(|ip| is_public(*ip) || Some(*ip) != advertise_ip).map(|ip| ip.to_string())
 }
@@ -61,7 +60,7 @@ pub async fn routes_changed(changes: Option<&Changes>) {
 }
 
 /// Reads the routes of this machine, and the MTU of the engine's overlay traffic.
-pub async fn routes(engine: &EngineInfo) -> Option<MachineRoutes> {
+pub async fn routes(engine: &Info) -> Option<MachineRoutes> {
     let data_path = read(engine).await?.data_path_ip;
     let mut numbers = engine.server_version.split('.').map(|part| part.parse().unwrap_or(0));
     let has_room_for_ipv6 = (numbers.next(), numbers.next()) >= (Some(29), Some(10_u32));

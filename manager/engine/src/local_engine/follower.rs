@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use serde_json::Value;
-use skep_engine_api::server::engine::{self, Engine};
+use skep_docker_client::{Engine, Info};
 use skep_node::{
     daemon::{Daemon, State},
     engine::EngineJoinOptions,
@@ -22,7 +22,7 @@ use super::{
     ipvs::IpvsCheck,
     join, pair,
     repair::{Repair, Restart},
-    step::{self, EngineInfo, Step},
+    step::{self, Step},
     unit,
 };
 use crate::published_ports::Dockerd;
@@ -137,7 +137,7 @@ impl Follower {
                 Ok(())
             }
             Step::Leave if self.config.follows => {
-                self.engine.call(engine::post("/swarm/leave", &Value::Null), LEAVE_TIMEOUT).await?;
+                self.engine.within(LEAVE_TIMEOUT).post("/swarm/leave", &Value::Null).await?;
                 info!("the Docker Engine of this machine left the swarm too");
                 self.membership = Membership::default();
                 Ok(())
@@ -155,11 +155,7 @@ impl Follower {
     }
 
     /// Repairs the engine if it needs that, and returns what it says afterwards.
-    async fn repaired(
-        &mut self,
-        mut info: EngineInfo,
-        may_restart: bool,
-    ) -> Result<EngineInfo, Problem> {
+    async fn repaired(&mut self, mut info: Info, may_restart: bool) -> Result<Info, Problem> {
         let Some(node) = self.node() else { return Ok(info) };
         let restart = if may_restart {
             self.repair = Repair::default();
@@ -204,7 +200,7 @@ impl Follower {
         self.pair(&info).await
     }
 
-    async fn pair(&mut self, info: &EngineInfo) -> Result<(), Problem> {
+    async fn pair(&mut self, info: &Info) -> Result<(), Problem> {
         let Some(node) = self.node() else { return Ok(()) };
         let (membership, id) = (&mut self.membership, &info.swarm.node_id);
         membership.engine_id = Some(id.clone());
@@ -263,12 +259,11 @@ impl Follower {
 }
 
 /// Asks the engine about itself, unless it was stopped.
-pub async fn engine_info(engine: &Engine) -> Result<EngineInfo, Problem> {
+pub async fn engine_info(engine: &Engine) -> Result<Info, Problem> {
     if unit::is_stopped(engine.socket()).await {
         return Err(Problem::Stopped);
     }
-    let info = engine.ask(engine::get("/info")).await?;
-    Ok(serde_json::from_value(info).map_err(|error| engine.failed(&error.to_string()))?)
+    Ok(engine.info().await?)
 }
 
 /// Whether the engine is a manager; `None` if it was stopped or does not answer.
@@ -285,6 +280,7 @@ pub async fn is_manager(engine: &Engine) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+
     use std::future::IntoFuture as _;
 
     use axum::{Json, Router, routing::get};

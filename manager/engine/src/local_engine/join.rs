@@ -8,10 +8,8 @@ use std::{
 use serde_json::json;
 use skep_ca::Role;
 use skep_client::entrance::Entrance;
-use skep_engine_api::{
-    machines,
-    server::engine::{self, Engine},
-};
+use skep_docker_client::Engine;
+use skep_engine_api::machines;
 use skep_node::{
     config::MANAGER_PORT,
     daemon::Daemon,
@@ -60,8 +58,7 @@ pub async fn join(
         "JoinToken": *token,
         "Availability": options.availability.as_str_name().to_ascii_lowercase(),
     });
-    let joined = engine.call(engine::post("/swarm/join", &body), JOIN_TIMEOUT).await;
-    joined.map(drop).map_err(Problem::Join)
+    engine.within(JOIN_TIMEOUT).post("/swarm/join", &body).await.map_err(Problem::Join)
 }
 
 /// Activates the node of an engine that joined as paused, unless a drain has begun since.

@@ -35,7 +35,7 @@ use std::{
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_firewall::changes::Changes;
 use skep_node::{
     daemon::{Daemon, State},

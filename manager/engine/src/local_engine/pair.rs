@@ -3,6 +3,7 @@
 use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use skep_ca::{NodeKey, pairing_proof};
+use skep_docker_client::Info;
 use skep_host::spawn_blocking;
 use skep_node::{
     daemon::{Daemon, State},
@@ -22,7 +23,7 @@ use tokio::{
 use tonic::Status;
 use zeroize::Zeroizing;
 
-use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
+use super::{CHECK_INTERVAL, EngineConfig, Problem};
 use crate::{holders, published_ports::Dockerd};
 
 /// Timeout for the call, which is one write.
@@ -82,7 +83,7 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
 }
 
 /// Whether the engine keeps logs without a limit. `known` spares the search for its process.
-pub async fn has_unlimited_logs(engine: &EngineInfo, known: &mut Option<Dockerd>) -> bool {
+pub async fn has_unlimited_logs(engine: &Info, known: &mut Option<Dockerd>) -> bool {
     let last = *known;
     let read = move || {
         let dockerd = last.filter(Dockerd::is_here).or_else(Dockerd::find);
@@ -94,7 +95,7 @@ pub async fn has_unlimited_logs(engine: &EngineInfo, known: &mut Option<Dockerd>
 }
 
 /// Signs the claim with the engine's key.
-pub async fn proof(engine: &EngineInfo, daemon_id: &str) -> Result<Vec<u8>, Problem> {
+pub async fn proof(engine: &Info, daemon_id: &str) -> Result<Vec<u8>, Problem> {
     let path = engine.docker_root_dir.join(ENGINE_KEY);
     let failed = |error: String| Problem::Key { path: path.clone(), error };
     let pem = Zeroizing::new(fs::read(&path).await.map_err(|error| failed(chain(&error)))?);

@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_engine_api::server::error::ApiError;
-use tonic::{Code, Status};
-
+use skep_docker_client::EngineError;
 use skep_node::node::NodeError;
+use tonic::{Code, Status};
 
 use super::repair::Fault;
 
@@ -41,7 +40,7 @@ pub enum Problem {
     #[error("The Docker Engine cannot join: no manager accepts connections at {addrs}")]
     NoManager { addrs: String },
     #[error("The Docker Engine cannot join: {0}")]
-    Join(ApiError),
+    Join(EngineError),
     #[error("The Docker Engine cannot join yet: {0}")]
     Token(#[from] NodeError),
     #[error(
@@ -63,7 +62,7 @@ pub enum Problem {
     #[error("The Docker Engine {fault}, and skepd cannot repair that: {error}")]
     NotRepaired { fault: Fault, error: String },
     #[error(transparent)]
-    Api(#[from] ApiError),
+    Api(#[from] EngineError),
 }
 
 impl Problem {

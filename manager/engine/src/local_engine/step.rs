@@ -1,64 +1,7 @@
 //! Decides the next step that the engine must take to follow the daemon.
 
-use std::path::PathBuf;
-
-use serde::Deserialize;
+use skep_docker_client::{RemoteManager, SwarmInfo};
 use skep_proto::skep::{DaemonState, GetStatusResponse};
-
-/// The fields of the engine's `GET /info` that pairing uses.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct EngineInfo {
-    pub swarm: EngineSwarm,
-    pub docker_root_dir: PathBuf,
-    pub server_version: String,
-    pub logging_driver: String,
-    pub live_restore_enabled: bool,
-    pub containers_running: u64,
-    pub containers_paused: u64,
-}
-
-/// The engine's report about its own swarm membership.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct EngineSwarm {
-    pub local_node_state: String,
-    pub node_addr: String,
-    #[serde(rename = "NodeID")]
-    pub node_id: String,
-    /// Whether the engine is a manager.
-    pub control_available: bool,
-    pub error: String,
-    pub remote_managers: Option<Vec<RemoteManager>>,
-}
-
-impl EngineSwarm {
-    /// Whether the engine is in no swarm.
-    pub fn is_inactive(&self) -> bool {
-        matches!(self.local_node_state.as_str(), "" | "inactive")
-    }
-
-    /// Returns whether the engine's swarm state is `active`, which means that it has had a session
-    /// with a manager since its start.
-    pub fn is_active(&self) -> bool {
-        self.local_node_state == "active"
-    }
-
-    /// Whether the engine's node has stopped with an error.
-    pub fn has_failed(&self) -> bool {
-        self.local_node_state == "error"
-    }
-}
-
-/// A manager that the engine knows.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct RemoteManager {
-    #[serde(rename = "NodeID")]
-    pub node_id: String,
-    #[serde(rename = "Addr")]
-    pub addr: String,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -80,7 +23,7 @@ pub enum Step {
 
 /// Decides the next step for the engine. `member` is the node ID that the engine had in the
 /// daemon's swarm.
-pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&str>) -> Step {
+pub fn next(daemon: &GetStatusResponse, engine: &SwarmInfo, member: Option<&str>) -> Step {
     let is_out = engine.is_inactive();
     match daemon.state() {
         DaemonState::Active if is_out => Step::Join,
@@ -103,14 +46,14 @@ pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&st
 
 /// Returns whether the engine and the daemon know a common manager. Node IDs are random, so that
 /// shows that they are in the same swarm.
-fn has_same_managers(daemon: &GetStatusResponse, engine: &EngineSwarm) -> bool {
+fn has_same_managers(daemon: &GetStatusResponse, engine: &SwarmInfo) -> bool {
     let is_known_to_daemon = |manager: &RemoteManager| {
         let id = &manager.node_id;
         !id.is_empty()
             && (*id == daemon.node_id
                 || daemon.managers.iter().any(|manager| manager.node_id == *id))
     };
-    engine.remote_managers.iter().flatten().any(is_known_to_daemon)
+    engine.remote_managers.iter().any(is_known_to_daemon)
 }
 
 #[cfg(test)]
@@ -132,7 +75,7 @@ mod tests {
         status
     }
 
-    fn engine(state: &str, manager: &str) -> EngineSwarm {
+    fn engine(state: &str, manager: &str) -> SwarmInfo {
         let managers = match manager {
             "" => json!(null),
             id => json!([{ "NodeID": id, "Addr": "192.0.2.9:2377" }]),
@@ -147,7 +90,7 @@ mod tests {
     #[test]
     fn the_engine_follows_the_daemon() {
         let (active, inactive) = (DaemonState::Active, DaemonState::Inactive);
-        let manager = EngineSwarm { control_available: true, ..engine("active", "m1") };
+        let manager = SwarmInfo { control_available: true, ..engine("active", "m1") };
         for (state, error, engine, member, expected) in [
             (active, "", engine("inactive", ""), None, Step::Join),
             (active, "", engine("inactive", ""), Some("e1"), Step::Join),

@@ -7,7 +7,7 @@ use http::Uri;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skep_ca::Clock;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_node::{config::Config, daemon::Daemon};
 use skep_proto::skep::ContainerAccess;
 use tempfile::TempDir;

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_firewall::local_ports::{Forward, Forwarding, has_table};
 use skep_objects::network::local_ports::LocalPort;
 use skep_proto::skep::{self, LocalPorts, NodeReport};

@@ -9,8 +9,8 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::BoxStream};
-use serde_json::{Value, json};
-use skep_engine_api::server::engine::{Engine, get};
+use serde_json::json;
+use skep_docker_client::{ContainerSummary, Engine, Network, SERVICE_ID_LABEL};
 use skep_firewall::local_ports::{Link, Target, is_running};
 use skep_host::spawn_blocking;
 use skep_proto::skep::LocalPorts;
@@ -19,9 +19,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{local_engine::unit, pace, volumes::docker::encoded};
+use crate::local_engine::unit;
 
-const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 /// The engine's events after which the targets may differ.
 const EVENTS: [&str; 4] = ["start", "die", "connect", "health_status"];
 /// A burst of up to this many events causes one search.
@@ -115,20 +114,18 @@ impl Search {
         // A request would start an engine that the operator has stopped.
         anyhow::ensure!(!unit::is_stopped(self.engine.socket()).await, "the engine is stopped");
         if self.events.is_none() {
-            let events = pace::events(&self.engine, &EVENTS).await?;
+            let events = self.engine.changes(&json!({ "event": EVENTS })).await?;
             self.events = Some(events.ready_chunks(EVENTS_AT_ONCE).map(drop).boxed());
         }
-        let filters = encoded(&json!({ "label": [SERVICE_LABEL] }).to_string());
-        let listed = self.engine.ask(get(&format!("/containers/json?filters={filters}"))).await?;
-        let bridge = self.engine.ask(get("/networks/docker_gwbridge")).await?;
+        let listed =
+            self.engine.running_containers(&json!({ "label": [SERVICE_ID_LABEL] })).await?;
+        let bridge = self.engine.network("docker_gwbridge").await?;
 
         let mut found = ByService::new();
         for service_id in &self.services {
             let mut targets = Vec::new();
             for (id, address) in candidates(service_id, &listed, &bridge) {
-                let container = self.engine.ask(get(&format!("/containers/{id}/json"))).await?;
-                let pid = container["State"]["Pid"].as_u64().and_then(|it| u32::try_from(it).ok());
-                let Some(pid) = pid.filter(|pid| *pid != 0) else { continue };
+                let Some(pid) = self.engine.container(id).await?.pid() else { continue };
                 let link = spawn_blocking(move || Link::of(pid, address)).await??;
                 targets.extend(link.map(|link| Target { address, pid, link }));
             }
@@ -143,16 +140,14 @@ impl Search {
 /// health check has not passed counts only if there is no other.
 pub fn candidates<'l>(
     service_id: &str,
-    listed: &'l Value,
-    bridge: &Value,
+    listed: &'l [ContainerSummary],
+    bridge: &Network,
 ) -> Vec<(&'l str, Ipv4Addr)> {
-    let all = listed.as_array().into_iter().flatten();
-    let own = all.filter(|it| it["Labels"][SERVICE_LABEL] == service_id).filter_map(|container| {
-        let id = container["Id"].as_str()?;
-        let address = bridge["Containers"][id]["IPv4Address"].as_str()?.split('/').next()?;
-        let status = container["Status"].as_str().unwrap_or_default();
+    let of_service = listed.iter().filter(|it| it.label(SERVICE_ID_LABEL) == Some(service_id));
+    let own = of_service.filter_map(|ContainerSummary { id, status, .. }| {
+        let address = bridge.containers.get(id)?.ipv4.split('/').next()?;
         let is_ready = !status.contains("health: starting") && !status.contains("unhealthy");
-        Some((is_ready, (id, address.parse().ok()?)))
+        Some((is_ready, (id.as_str(), address.parse().ok()?)))
     });
     let (ready, others): (Vec<_>, Vec<_>) = own.partition(|(is_ready, _)| *is_ready);
     let chosen = if ready.is_empty() { others } else { ready };

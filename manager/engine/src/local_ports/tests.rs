@@ -3,6 +3,7 @@
 use std::{io, net::Ipv4Addr};
 
 use serde_json::json;
+use skep_docker_client::typed;
 use tokio::net::TcpListener;
 
 use super::*;
@@ -75,6 +76,7 @@ fn traffic_goes_to_the_ready_tasks_on_the_gateway_bridge_or_else_to_those_that_s
         "first": { "IPv4Address": "172.18.0.4/16" },
     } });
 
+    let (listed, bridge) = (typed::<Vec<_>>(&listed), typed(&bridge));
     let of = |service| targets::candidates(service, &listed, &bridge);
 
     assert_eq!(of("web"), [("old", Ipv4Addr::new(172, 18, 0, 2))]);

@@ -6,11 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::Value;
+use skep_docker_client::ContainerSummary;
 use skep_host::spawn_blocking;
 use skep_proto::skep::LargeLog;
 
-use crate::{containers::checked_id, socket_mounts::TASK_LABEL};
+use crate::containers::checked_id;
 
 /// The size from which a log counts as large: ten times what a rotated log keeps.
 const LARGE_BYTES_MIN: u64 = 1 << 30;
@@ -18,17 +18,17 @@ const REPORTED_MAX: usize = 3;
 
 /// Returns the largest logs of the containers in the engine's list. `data` is the engine's data
 /// folder.
-pub async fn in_list(listed: &Value, data: &Path) -> Vec<LargeLog> {
-    let file = |container: &Value| {
-        let id = checked_id(container["Id"].as_str()?).ok()?;
+pub async fn in_list(listed: &[ContainerSummary], data: &Path) -> Vec<LargeLog> {
+    let file = |container: &ContainerSummary| {
+        let id = checked_id(&container.id).ok()?;
         let log = LargeLog {
-            container_name: container["Names"][0].as_str()?.trim_start_matches('/').to_owned(),
-            task_id: container["Labels"][TASK_LABEL].as_str().unwrap_or_default().to_owned(),
+            container_name: container.name().to_owned(),
+            task_id: container.task_id().unwrap_or_default().to_owned(),
             size_bytes: 0,
         };
         Some((data.join(format!("containers/{id}/{id}-json.log")), log))
     };
-    let files = Vec::from_iter(listed.as_array().into_iter().flatten().filter_map(file));
+    let files = Vec::from_iter(listed.iter().filter_map(file));
     spawn_blocking(move || largest(files)).await.unwrap_or_default()
 }
 

@@ -10,19 +10,16 @@ use std::{
 use anyhow::Context as _;
 use futures::future::join_all;
 use serde_json::Value;
-use skep_engine_api::server::engine::{self, Engine};
+use skep_docker_client::{ContainerSummary, Engine, Labels, TASK_LABEL};
 use skep_host::errln;
-use skep_objects::task::{
-    holder::HELD_BY_LABEL,
-    stop_time::{self, ENGINE_DEFAULT, StopTime},
-};
+use skep_objects::task::stop_time::{self, ENGINE_DEFAULT, StopTime};
 use skep_proto::skep::{
     GetStatusRequest, PrepareShutdownRequest, PrepareShutdownResponse, daemon_client::DaemonClient,
 };
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{containers::checked_id, local_engine::unit, socket_mounts::TASK_LABEL, stops::Stops};
+use crate::{local_engine::unit, stops::Stops};
 
 /// The first is the engine's if Skep has taken the second.
 const SOCKETS: [&str; 2] = ["/run/docker-engine.sock", "/var/run/docker.sock"];
@@ -88,34 +85,29 @@ async fn connect(control: &Path) -> Option<(DaemonClient<Channel>, PathBuf)> {
 }
 
 /// Lists the containers that tasks have started. A holder stops its real container in its turn.
-async fn task_containers(engine: &Engine) -> anyhow::Result<Vec<Value>> {
-    let listed = engine.ask(engine::get("/containers/json")).await?;
-    let containers = listed.as_array().into_iter().flatten();
-    Ok(containers
-        .filter(|container| container["Labels"][TASK_LABEL].is_string())
-        .filter(|container| container["Labels"][HELD_BY_LABEL].is_null())
-        .cloned()
-        .collect())
+async fn task_containers(engine: &Engine) -> anyhow::Result<Vec<ContainerSummary>> {
+    let mut running = engine.running_containers(&Value::Null).await?;
+    running.retain(|container| container.is_task() && !container.is_real());
+    Ok(running)
 }
 
 /// Stops the containers of tasks at the same time.
 pub async fn stop_tasks(engine: &Engine, prepared: &PrepareShutdownResponse) -> anyhow::Result<()> {
     let stops = Stops::new(engine.clone());
-    let stop = async |container: &Value| {
-        let Some(time) = grace_period(&container["Labels"], prepared) else { return Ok(()) };
-        let id = checked_id(container["Id"].as_str().unwrap_or_default())?;
-        let name = container["Names"][0].as_str().unwrap_or(id).trim_start_matches('/');
+    let stop = async |container: &ContainerSummary| {
+        let Some(time) = grace_period(&container.labels, prepared) else { return Ok(()) };
+        let name = container.name();
         errln!("stopping {name}, which may take {time:?}");
-        stops.stop(id, time).await.with_context(|| format!("cannot stop {name}"))
+        stops.stop(&container.id, time).await.with_context(|| format!("cannot stop {name}"))
     };
     join_all(task_containers(engine).await?.iter().map(stop)).await.into_iter().collect()
 }
 
 /// Returns the stop grace period for the container with these labels, or `None` if stopping it is
 /// left to the engine.
-fn grace_period(labels: &Value, prepared: &PrepareShutdownResponse) -> Option<Duration> {
-    let stored = || prepared.stop_labels.get(labels[TASK_LABEL].as_str()?).map(String::as_str);
-    match labels[stop_time::LABEL].as_str().or_else(stored).and_then(StopTime::parse) {
+fn grace_period(labels: &Labels, prepared: &PrepareShutdownResponse) -> Option<Duration> {
+    let stored = || prepared.stop_labels.get(labels.get(TASK_LABEL)?);
+    match labels.get(stop_time::LABEL).or_else(stored).and_then(|text| StopTime::parse(text)) {
         Some(time) if time.is_restarted || prepared.may_stop_all => Some(time.grace_period),
         _ => prepared.may_stop_all.then_some(ENGINE_DEFAULT),
     }
@@ -123,7 +115,6 @@ fn grace_period(labels: &Value, prepared: &PrepareShutdownResponse) -> Option<Du
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
     use crate::local_engine::systemd::Systemd;
@@ -151,8 +142,10 @@ mod tests {
         let seconds = |label: Option<&str>, may_stop_all| {
             let stop_labels = [("old".to_owned(), "45".to_owned())].into();
             let task = if label == Some("stored") { "old" } else { "new" };
-            let labels =
-                json!({ TASK_LABEL: task, stop_time::LABEL: label.filter(|_| task == "new") });
+            let mut labels = Labels::from([(TASK_LABEL.into(), task.into())]);
+            labels.extend(
+                label.filter(|_| task == "new").map(|it| (stop_time::LABEL.into(), it.into())),
+            );
             let prepared = PrepareShutdownResponse { may_stop_all, stop_labels };
             grace_period(&labels, &prepared).map(|time| time.as_secs())
         };

@@ -3,14 +3,13 @@
 
 use std::net::Ipv4Addr;
 
-use serde_json::Value;
-use skep_engine_api::server::engine::{Engine, get};
+use skep_docker_client::{Engine, Network};
 use skep_proto::skep::OverlayProbes;
 
 use crate::local_engine::unit;
 
 /// The engine's answer to a verbose inspection of the network.
-pub struct EngineView(Value);
+pub struct EngineView(Network);
 
 impl EngineView {
     /// Asks the engine. Returns `None` if it does not answer, or does not have the network.
@@ -20,13 +19,12 @@ impl EngineView {
         {
             return None;
         }
-        engine.ask(get(&format!("/networks/{network_id}?verbose=true"))).await.ok().map(EngineView)
+        engine.network_with_services(network_id).await.ok().map(EngineView)
     }
 
     /// Returns the addresses of the engine's peers, including its own.
     pub fn peers(&self) -> Option<Vec<String>> {
-        let peers = self.0["Peers"].as_array()?.iter();
-        Some(peers.filter_map(|peer| peer["IP"].as_str().map(str::to_owned)).collect())
+        Some(self.0.peers.as_ref()?.iter().map(|peer| peer.ip.clone()).collect())
     }
 
     /// Replaces the planned addresses by those that the engines use. They differ if a stock or
@@ -41,43 +39,44 @@ impl EngineView {
     }
 
     fn own_address(&self) -> Option<u32> {
-        let sandbox = format!("lb-{}", self.0["Name"].as_str()?);
-        ipv4(&self.0["Containers"][sandbox]["IPv4Address"])
+        ipv4(&self.0.containers.get(&format!("lb-{}", self.0.name))?.ipv4)
     }
 
     /// Engines list the load balancers as tasks of a service without a name.
     fn address_of(&self, machine_address: &str) -> Option<u32> {
-        let name = format!("{}-endpoint", self.0["Name"].as_str()?);
-        let mut endpoints = self.0["Services"][""]["Tasks"].as_array()?.iter();
-        let found = endpoints.find(|endpoint| {
-            endpoint["Name"] == *name && endpoint["Info"]["Host IP"] == machine_address
-        });
-        ipv4(&found?["EndpointIP"])
+        let name = format!("{}-endpoint", self.0.name);
+        let mut endpoints = self.0.services.get("")?.tasks.iter();
+        ipv4(
+            &endpoints
+                .find(|it| it.name == name && it.info.host_ip == machine_address)?
+                .endpoint_ip,
+        )
     }
 }
 
 /// Reads an address with or without the length of its prefix.
-fn ipv4(text: &Value) -> Option<u32> {
-    text.as_str()?.split('/').next()?.parse::<Ipv4Addr>().ok().map(u32::from)
+fn ipv4(text: &str) -> Option<u32> {
+    text.split('/').next()?.parse::<Ipv4Addr>().ok().map(u32::from)
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_docker_client::typed;
     use skep_proto::skep::OverlayTarget;
 
     use super::*;
 
     #[test]
     fn probes_use_the_addresses_that_the_engines_have() {
-        let view = EngineView(json!({
+        let view = EngineView(typed(&json!({
             "Name": "shop",
             "Containers": { "lb-shop": { "Name": "shop-endpoint", "IPv4Address": "10.0.1.4/24" } },
             "Services": { "": { "Tasks": [
                 { "Name": "debug", "EndpointIP": "10.0.1.5", "Info": { "Host IP": "192.0.2.2" } },
                 { "Name": "shop-endpoint", "EndpointIP": "10.0.1.6", "Info": { "Host IP": "192.0.2.2" } },
             ] } },
-        }));
+        })));
         let probes = |first: u8, second: u8, third: u8| {
             let address = |last| u32::from(Ipv4Addr::new(10, 0, 1, last));
             let target = |machine: &str, last| OverlayTarget {

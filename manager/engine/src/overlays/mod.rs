@@ -8,7 +8,7 @@ mod sandbox;
 use std::{collections::HashMap, io, thread, time::Duration};
 
 use futures::future::join_all;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_proto::skep::{
     NodeReport, OverlayFailure, OverlayPlan, OverlayProbes, OverlayReport, OverlayTarget,
     overlay_failure::Kind,

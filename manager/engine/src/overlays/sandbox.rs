@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_proto::skep::OverlayProbes;
 use tokio::net::UnixStream;
 

@@ -6,11 +6,8 @@
 
 use std::time::Duration;
 
-use http::{Method, StatusCode};
-use serde_json::{Value, json};
-use skep_engine_api::server::{
-    engine::{Engine, get, post},
-    error::ApiError,
+use skep_docker_client::{
+    Container, Endpoint, Engine, EngineError, IpamConfig, Labels, Network, Version, optional,
 };
 use skep_objects::https::proxy::BRIDGE_LABEL;
 use skep_proto::skep::{SharedAddress, shared_address::Cause};
@@ -31,53 +28,46 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects a proxy to the bridge if it asks for that. Returns the address of its visitors over
 /// IPv6, if there can be such visitors and they have only one.
-pub async fn connect(engine: &Engine, container: &Value) -> Option<SharedAddress> {
-    let (host, networks) = (host_ipv6::read(), &container["NetworkSettings"]["Networks"]);
-    let has_ports = container["HostConfig"]["PortBindings"].as_object()?.values().next().is_some();
-    if host == HostIpv6::Absent || !has_ports || gateway(networks, "IPv6Gateway").is_some() {
+pub async fn connect(engine: &Engine, container: &Container) -> Option<SharedAddress> {
+    let (host, networks) = (host_ipv6::read(), &container.network_settings.networks);
+    let has_ports = !container.host_config.port_bindings.is_empty();
+    let has_ipv6 = networks.values().any(|endpoint| !endpoint.ipv6_gateway.is_empty());
+    if host == HostIpv6::Absent || !has_ports || has_ipv6 {
         return None;
     }
     let obstacle = obstacle(engine, host).await;
-    if networks.get(NAME).is_some() {
+    if networks.contains_key(NAME) {
         let (cause, detail) = obstacle.unwrap_or((Cause::NeedsRestart, String::new()));
         return Some(shared(IPV4_GATEWAY, cause, detail));
     }
-    let default = engine.ask(get("/networks/docker_gwbridge")).await.unwrap_or_default();
+    let default = engine.network("docker_gwbridge").await.unwrap_or_default();
     // The operator has arranged it already.
-    if default["EnableIPv6"] == true {
+    if default.enable_ipv6 {
         return None;
     }
-    let other = gateway(networks, "Gateway");
-    let address = other.or(default["IPAM"]["Config"][0]["Gateway"].as_str()).unwrap_or_default();
-    if container["Config"]["Labels"][BRIDGE_LABEL] != "true" || other.is_some() {
+    let other = networks.values().map(|it| it.gateway.as_str()).find(|it| !it.is_empty());
+    let address = other.or(default.ipam.config.first().map(|it| &*it.gateway)).unwrap_or_default();
+    if container.label(BRIDGE_LABEL) != Some("true") || other.is_some() {
         return Some(shared(address, Cause::NotAsked, String::new()));
     }
-    match join(engine, &container["Id"], obstacle.is_none()).await {
+    match join(&engine.within(CALL_TIMEOUT), &container.id, obstacle.is_none()).await {
         Ok(()) => obstacle.map(|(cause, detail)| shared(IPV4_GATEWAY, cause, detail)),
         Err(error) => Some(shared(address, Cause::Error, error.to_string())),
     }
 }
 
 /// Removes the bridge network. The engine refuses while a container is attached to it.
-pub async fn remove(engine: &Engine) -> Result<(), ApiError> {
-    let mut request = get(&format!("/networks/{NAME}"));
-    *request.method_mut() = Method::DELETE;
-    engine.call(request, CALL_TIMEOUT).await.map(drop)
+pub async fn remove(engine: &Engine) -> Result<(), EngineError> {
+    engine.within(CALL_TIMEOUT).delete(&format!("/networks/{NAME}")).await
 }
 
 fn shared(address: &str, cause: Cause, detail: String) -> SharedAddress {
     SharedAddress { address: address.to_owned(), cause: cause.into(), detail }
 }
 
-fn gateway<'v>(networks: &'v Value, field: &str) -> Option<&'v str> {
-    let mut all = networks.as_object()?.values();
-    all.find_map(|network| network[field].as_str().filter(|addr| !addr.is_empty()))
-}
-
 /// Returns why the bridge cannot have IPv6, or `None` if it can.
 async fn obstacle(engine: &Engine, host: HostIpv6) -> Option<(Cause, String)> {
-    let version = engine.version().await.unwrap_or_default();
-    let text = version.get("Version").and_then(Value::as_str).unwrap_or_default();
+    let text = engine.get::<Version>("/version").await.unwrap_or_default().version;
     if text.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(ENGINE_MIN) {
         return Some((Cause::OldEngine, String::new()));
     }
@@ -87,36 +77,26 @@ async fn obstacle(engine: &Engine, host: HostIpv6) -> Option<(Cause, String)> {
     }
 }
 
-async fn join(engine: &Engine, container_id: &Value, has_ipv6: bool) -> Result<(), ApiError> {
-    match engine.ask(get(&format!("/networks/{NAME}"))).await {
-        Ok(network) if network["EnableIPv6"] == has_ipv6 => {}
-        Ok(_) => {
+async fn join(engine: &Engine, container_id: &str, has_ipv6: bool) -> Result<(), EngineError> {
+    match optional(engine.network(NAME).await)? {
+        Some(network) if network.enable_ipv6 == has_ipv6 => {}
+        Some(_) => {
             remove(engine).await?;
             create(engine, has_ipv6).await?;
         }
-        Err(error) if error.status() == StatusCode::NOT_FOUND => create(engine, has_ipv6).await?,
-        Err(error) => return Err(error),
+        None => create(engine, has_ipv6).await?,
     }
-    let request = post(&format!("/networks/{NAME}/connect"), &json!({ "Container": container_id }));
-    engine.call(request, CALL_TIMEOUT).await.map(drop)
+    engine.connect(NAME, container_id, &Endpoint::default()).await
 }
 
-async fn create(engine: &Engine, has_ipv6: bool) -> Result<(), ApiError> {
-    let mut subnets = vec![json!({ "Subnet": IPV4_SUBNET, "Gateway": IPV4_GATEWAY })];
-    subnets.extend(has_ipv6.then(|| json!({ "Subnet": IPV6_SUBNET })));
+async fn create(engine: &Engine, enable_ipv6: bool) -> Result<(), EngineError> {
+    let subnet = |subnet: &str| IpamConfig { subnet: subnet.into(), ..Default::default() };
+    let mut subnets = vec![IpamConfig { gateway: IPV4_GATEWAY.into(), ..subnet(IPV4_SUBNET) }];
+    subnets.extend(enable_ipv6.then(|| subnet(IPV6_SUBNET)));
     // Operators set the MTU there if the machine's is small.
-    let default = engine.ask(get("/networks/docker_gwbridge")).await.unwrap_or_default();
-    let mut options = json!({ "com.docker.network.bridge.enable_icc": "false" });
-    if let Some(mtu) = default["Options"].get(MTU_OPTION) {
-        options[MTU_OPTION] = mtu.clone();
-    }
-    let network = json!({
-        "Name": NAME,
-        "Driver": "bridge",
-        "CheckDuplicate": true,
-        "EnableIPv6": has_ipv6,
-        "IPAM": { "Config": subnets },
-        "Options": options,
-    });
-    engine.call(post("/networks/create", &network), CALL_TIMEOUT).await.map(drop)
+    let mut default = engine.network("docker_gwbridge").await.unwrap_or_default();
+    let mut options = Labels::from_iter(default.options.remove_entry(MTU_OPTION));
+    options.insert("com.docker.network.bridge.enable_icc".into(), "false".into());
+    let bridge = Network { enable_ipv6, options, ..Network::bridge(NAME, subnets) };
+    engine.create_network(&bridge).await
 }

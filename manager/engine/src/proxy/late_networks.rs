@@ -2,35 +2,27 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use skep_engine_api::server::{
-    engine::{Engine, post},
-    error::ApiError,
-};
+use skep_docker_client::{Addresses, Container, Endpoint, Engine, EngineError};
 use skep_proto::skep::LateNetwork;
 
 /// The engine needs a fraction of a second.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Gives the container its address in the network, unless it has that already. The ID of the
-/// network must be safe in a path.
+/// Gives the container its address in the network, unless it has that already.
 pub async fn connect(
     engine: &Engine,
-    container: &Value,
+    container: &Container,
     late: &LateNetwork,
-) -> Result<(), ApiError> {
-    let call = async |action: &str, body: Value| {
-        let request = post(&format!("/networks/{}/{action}", late.network_id), &body);
-        engine.call(request, CALL_TIMEOUT).await.map(drop)
-    };
-    let endpoints = container["NetworkSettings"]["Networks"].as_object();
-    let mut endpoints = endpoints.into_iter().flat_map(|all| all.values());
-    match endpoints.find(|endpoint| endpoint["NetworkID"] == *late.network_id) {
-        Some(endpoint) if endpoint["IPAddress"] == *late.address => return Ok(()),
+) -> Result<(), EngineError> {
+    let (engine, mut endpoints) =
+        (engine.within(CALL_TIMEOUT), container.network_settings.networks.values());
+    match endpoints.find(|endpoint| endpoint.network_id == late.network_id) {
+        Some(endpoint) if endpoint.ip_address == late.address => return Ok(()),
         // The leader has replaced the attachment, and a site may get the earlier address.
-        Some(_) => call("disconnect", json!({ "Container": container["Id"] })).await?,
+        Some(_) => engine.disconnect(&late.network_id, &container.id, false).await?,
         None => {}
     }
-    let endpoint = json!({ "IPAMConfig": { "IPv4Address": late.address } });
-    call("connect", json!({ "Container": container["Id"], "EndpointConfig": endpoint })).await
+    let fixed_addresses = Some(Addresses { ipv4: late.address.clone(), ..Default::default() });
+    let endpoint = Endpoint { fixed_addresses, ..Default::default() };
+    engine.connect(&late.network_id, &container.id, &endpoint).await
 }

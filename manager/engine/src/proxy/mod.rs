@@ -19,7 +19,7 @@ use std::{
 
 use serde_json::Value;
 use skep_client::containers::FrameReceiver;
-use skep_engine_api::server::engine::{Engine, get};
+use skep_docker_client::{Container, ContainerSummary, Engine, Mount};
 use skep_host::spawn_blocking;
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER, proxy::SERVICE};
 use skep_proto::{
@@ -290,9 +290,14 @@ impl Proxy {
         connected.map(drop).map_err(|error| Status::aborted(error.kind().to_string()))
     }
 
-    async fn container(&self, id: &str) -> Result<Value, Status> {
-        let container = self.ask(&format!("/containers/{}/json", checked_id(id)?)).await?;
-        if !is_proxy(&container) {
+    async fn container(&self, id: &str) -> Result<Container, Status> {
+        // A request would start an engine that the operator has stopped.
+        if unit::is_stopped(self.engine.socket()).await {
+            return Err(Status::unavailable("the Docker Engine is stopped"));
+        }
+        let container = self.engine.container(checked_id(id)?).await;
+        let container = container.map_err(|error| Status::unavailable(error.to_string()))?;
+        if proxy_mount(&container.mounts).is_none() {
             return Err(Status::permission_denied("the container is not a proxy"));
         }
         Ok(container)
@@ -302,16 +307,14 @@ impl Proxy {
     /// has sent a command: after a reboot the proxy is stopped, and a stock or older leader would
     /// not send the file again.
     async fn is_unused(&self, state: &State) -> bool {
-        let path = format!("/containers/json?all={}", state.last_command_at.is_none());
-        matches!(self.ask(&path).await, Ok(Value::Array(listed)) if !listed.iter().any(is_proxy))
-    }
-
-    async fn ask(&self, path: &str) -> Result<Value, Status> {
-        // A request would start an engine that the operator has stopped.
         if unit::is_stopped(self.engine.socket()).await {
-            return Err(Status::unavailable("the Docker Engine is stopped"));
+            return false;
         }
-        self.engine.ask(get(path)).await.map_err(|error| Status::unavailable(error.to_string()))
+        let is_proxy = |it: &ContainerSummary| {
+            proxy_mount(&it.mounts).is_some()
+                && (it.is_running() || state.last_command_at.is_none())
+        };
+        self.engine.containers(&Value::Null).await.is_ok_and(|all| !all.iter().any(is_proxy))
     }
 
     async fn with_file<T: Send + 'static>(
@@ -327,18 +330,13 @@ impl Proxy {
     }
 }
 
-fn is_proxy(container: &Value) -> bool {
-    proxy_mount(container).is_some()
-}
-
-fn proxy_mount(container: &Value) -> Option<&Value> {
-    let mut mounts = container["Mounts"].as_array()?.iter();
-    mounts.find(|mount| mount["Source"].as_str().map(Path::new) == Some(Path::new(PROXY_FOLDER)))
+fn proxy_mount(mounts: &[Mount]) -> Option<&Mount> {
+    mounts.iter().find(|mount| mount.source == Path::new(PROXY_FOLDER))
 }
 
 /// Returns the path, through `/proc`, at which this process sees the folder that a running proxy
 /// has mounted.
-fn mounted(container: &Value) -> PathBuf {
-    let target = proxy_mount(container).and_then(|mount| mount["Destination"].as_str());
-    format!("/proc/{}/root{}", container["State"]["Pid"], target.unwrap_or_default()).into()
+fn mounted(container: &Container) -> PathBuf {
+    let target = proxy_mount(&container.mounts).cloned().unwrap_or_default().destination;
+    format!("/proc/{}/root{}", container.state.pid, target.display()).into()
 }

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use axum::{Json, Router, body::Body};
 use prost::Message as _;
 use serde_json::{Value, json};
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_objects::https::PROXY_FOLDER;
 use skep_proto::{
     codec::SmallBufferCodec,

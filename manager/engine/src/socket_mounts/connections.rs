@@ -23,7 +23,8 @@ use rustix::{
     net::{RecvFlags, Shutdown, getpeername, recv, shutdown},
     process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open},
 };
-use skep_engine_api::server::engine::Engine;
+use serde_json::Value;
+use skep_docker_client::Engine;
 use skep_host::spawn_blocking;
 use tokio::{
     io::Interest,
@@ -32,7 +33,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{containers, process::Process};
+use super::process::Process;
 
 /// Watched connections of one container. Each takes three descriptors.
 const CONNECTIONS_MAX: usize = 64;
@@ -183,7 +184,7 @@ async fn until_between_polls(
         let is_regular = interval.abs_diff(replace(&mut last_interval, interval)) <= interval / 10;
         // Standard input can be regular too, and the engine does not say which connection carries
         // it.
-        if is_regular && matches!(containers::has_input_streams(engine).await, Ok(false)) {
+        if is_regular && matches!(has_input_streams(engine).await, Ok(false)) {
             let quiet = until_quiet(&requests, PAUSE_MIN.max(interval / 3));
             if let Ok(result) = timeout(interval * 2, quiet).await {
                 return result;
@@ -211,6 +212,23 @@ async fn next_request(requests: &pipe::Sender) -> io::Result<()> {
 
 fn clear_readiness() -> io::Result<()> {
     Err(io::ErrorKind::WouldBlock.into())
+}
+
+/// Whether any client is sending standard input, as `docker exec -i` and `docker run -i` do.
+async fn has_input_streams(engine: &Engine) -> anyhow::Result<bool> {
+    for listed in engine.running_containers(&Value::Null).await? {
+        let container = engine.container(&listed.id).await?;
+        if container.config.stdin_once {
+            return Ok(true);
+        }
+        for id in &container.exec_ids {
+            let exec = engine.exec(id).await?;
+            if exec.running && exec.open_stdin {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]

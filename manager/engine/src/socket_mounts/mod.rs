@@ -6,7 +6,6 @@
 //! closes what is still connected to the engine.
 
 mod connections;
-mod containers;
 pub mod helper;
 mod obstacle;
 mod process;
@@ -18,6 +17,5 @@ mod sockets;
 pub(crate) use self::{
     obstacle::{Obstacle, cannot},
     process::Process,
-    reconcile::TASK_LABEL,
 };
 pub use self::{run::run, sockets::Sockets};

@@ -2,12 +2,11 @@
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
-use skep_objects::task::holder::is_mount_of_holder;
+use skep_docker_client::{ContainerSummary, Mount, SERVICE_NAME_LABEL};
 use skep_proto::skep::SocketMount;
 use tracing::info;
 
 use super::{
-    containers::{Container, Mount},
     helper::Replacement,
     obstacle::{Obstacle, cannot},
     process::Process,
@@ -15,13 +14,10 @@ use super::{
     sockets::Sockets,
 };
 
-pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
-const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
-
 /// Whether a container mounts one of the sockets, or the folder of the engine's. A holder keeps
 /// the engine's own socket, so that it works while the daemon is down.
-pub fn mounts_socket(container: &Container, sockets: &Sockets) -> bool {
-    if container.bind_mounts().any(|mount| is_mount_of_holder(&mount.source, &mount.destination)) {
+pub fn mounts_socket(container: &ContainerSummary, sockets: &Sockets) -> bool {
+    if container.is_holder() {
         return false;
     }
     let mut sources = container.bind_mounts().map(|mount| &mount.source);
@@ -29,7 +25,7 @@ pub fn mounts_socket(container: &Container, sockets: &Sockets) -> bool {
 }
 
 pub struct Reconciliation<'a> {
-    pub container: &'a Container,
+    pub container: &'a ContainerSummary,
     pub pid: u32,
     pub sockets: &'a Sockets,
     pub api: SwarmApi,
@@ -51,8 +47,8 @@ impl Reconciliation<'_> {
         let (is_current, obstacle) = worst.unwrap_or_else(|| self.folder());
         SocketMount {
             container_name: container.name().to_owned(),
-            task_id: container.label(TASK_LABEL),
-            service_name: container.label(SERVICE_LABEL),
+            task_id: container.task_id().unwrap_or_default().to_owned(),
+            service_name: container.label(SERVICE_NAME_LABEL).unwrap_or_default().to_owned(),
             is_current,
             has_old_connection: false,
             obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),

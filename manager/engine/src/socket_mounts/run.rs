@@ -9,8 +9,9 @@ use std::{
 };
 
 use futures::StreamExt as _;
+use serde_json::{Value, json};
 use skep_ca::Role;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::{Engine, SwarmInfo};
 use skep_host::spawn_blocking;
 use skep_node::daemon::{Daemon, State};
 use skep_proto::{
@@ -27,12 +28,11 @@ use tracing::debug;
 
 use super::{
     connections::{self, Polling},
-    containers::{self, EngineNode},
-    reconcile::{Reconciliation, TASK_LABEL, mounts_socket},
+    reconcile::{Reconciliation, mounts_socket},
     side::SwarmApi,
     sockets::Sockets,
 };
-use crate::{local_engine::unit, pace};
+use crate::local_engine::unit;
 
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.
@@ -76,7 +76,7 @@ pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) 
 async fn follow_engine(engine: &Engine, started: &Notify, changed: &Notify) {
     loop {
         if !unit::is_stopped(engine.socket()).await
-            && let Ok(starts) = pace::events(engine, &["start"]).await
+            && let Ok(starts) = engine.changes(&json!({ "event": ["start"] })).await
         {
             changed.notify_one();
             let mut starts = pin!(starts);
@@ -144,18 +144,22 @@ impl Passes {
 
     async fn pass(&mut self, probe: bool) -> anyhow::Result<Vec<SocketMount>> {
         anyhow::ensure!(!unit::is_stopped(self.engine.socket()).await, "the engine is stopped");
-        let mut containers = containers::running(&self.engine).await?;
+        let mut containers = self.engine.running_containers(&Value::Null).await?;
         containers.retain(|container| mounts_socket(container, &self.sockets));
         if containers.is_empty() {
             return Ok(Vec::new());
         }
-        let engine_node = containers::engine_node(&self.engine).await?;
+        let engine_node = self.engine.info().await?.swarm;
         let api = swarm_api(&self.daemon.state(), &engine_node);
         let (mut mounts, mut switched) = (Vec::new(), HashSet::new());
         for container in containers.into_iter().map(Arc::new) {
-            let Some(pid) = container.pid(&self.engine).await else { continue };
+            let Some(pid) = self.engine.container(&container.id).await.ok().and_then(|it| it.pid())
+            else {
+                continue;
+            };
             let (shared, sockets) = (container.clone(), self.sockets.clone());
-            let is_limited = is_limited(&self.daemon.state(), &container.label(TASK_LABEL));
+            let is_limited =
+                is_limited(&self.daemon.state(), container.task_id().unwrap_or_default());
             let reconcile = move || {
                 Reconciliation {
                     container: &shared,
@@ -169,7 +173,10 @@ impl Passes {
             };
             let mut mount = spawn_blocking(reconcile).await?;
             // A container that has just exited is no obstacle.
-            if !mount.obstacle.is_empty() && container.pid(&self.engine).await != Some(pid) {
+            if !mount.obstacle.is_empty()
+                && self.engine.container(&container.id).await.ok().and_then(|it| it.pid())
+                    != Some(pid)
+            {
                 continue;
             }
             if api == SwarmApi::Skep && mount.is_current {
@@ -216,7 +223,7 @@ fn is_limited(daemon: &State, task_id: &str) -> bool {
     })
 }
 
-fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {
+fn swarm_api(daemon: &State, engine: &SwarmInfo) -> SwarmApi {
     match daemon {
         _ if engine.local_node_state == "inactive" => SwarmApi::Neither,
         State::Pending | State::Locked | State::Clone { .. } | State::Failed(_) => {
@@ -224,7 +231,7 @@ fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {
         }
         State::Active(node) if node.identity().role == Role::Manager => {
             let view = node.manager().map(|manager| manager.view());
-            if view.is_some_and(|view| view.get_text::<Node>(&engine.id).is_some()) {
+            if view.is_some_and(|view| view.get_text::<Node>(&engine.node_id).is_some()) {
                 SwarmApi::Skep
             } else {
                 SwarmApi::Unknown

@@ -11,18 +11,18 @@ use std::{
     time::Duration,
 };
 
-use http::StatusCode;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
-use skep_engine_api::server::engine::{Engine, get, post};
+use serde_json::json;
+use skep_docker_client::{Engine, TASK_LABEL, optional};
 use skep_objects::task::stop_time::KILL_TIMEOUT;
 use skep_proto::skep::StoppedStray;
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::warn;
 
+use crate::containers::checked_id;
+
 pub use self::run::Run;
-use crate::{containers::checked_id, socket_mounts::TASK_LABEL, volumes::docker::Docker};
 
 /// A stray that has run for less than this is killed. It has nothing to save, and may have no
 /// handler for its signal yet, which would then be lost.
@@ -40,14 +40,14 @@ pub enum StrayStop {
 /// The stops on one engine. Cheap to clone.
 #[derive(Clone)]
 pub struct Stops {
-    docker: Docker,
+    docker: Engine,
     /// The lock of each task that is being stopped, by its ID.
     locks: Arc<Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>>,
 }
 
 impl Stops {
     pub fn new(engine: Engine) -> Stops {
-        Stops { docker: Docker(engine), locks: Arc::default() }
+        Stops { docker: engine, locks: Arc::default() }
     }
 
     /// Stops the container of a task that its engine still runs. Refuses if the engine might send
@@ -91,7 +91,7 @@ impl Stops {
             let mut stopped = StoppedStray::default();
             // A holder stops its real container, and may create one until then.
             for is_real in [false, true] {
-                let listed = stops.docker.containers_with(&filters).await.map_err(unknown)?;
+                let listed = stops.docker.containers(&filters).await.map_err(unknown)?;
                 for container in listed.iter().filter(|container| container.is_real() == is_real) {
                     let Some(run) = stops.running(&container.id).await? else { continue };
                     warn!(
@@ -126,11 +126,9 @@ impl Stops {
     /// Inspects a container, unless it has stopped. The engine answers only after a start that is
     /// in progress, as in a `docker restart`. Its list of containers does not wait for that.
     pub async fn running(&self, id: &str) -> Result<Option<Run>, Status> {
-        match self.docker.0.ask(get(&format!("/containers/{}/json", checked_id(id)?))).await {
-            Ok(inspected) => Ok(Run::of(&inspected)),
-            Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(None),
-            Err(error) => Err(unknown(error)),
-        }
+        Ok(optional(self.docker.container(checked_id(id)?).await)
+            .map_err(unknown)?
+            .and_then(Run::of))
     }
 
     async fn signal_once(&self, run: &Run, grace_period: Duration) -> Result<(), Status> {
@@ -155,8 +153,7 @@ impl Stops {
     }
 
     async fn act(&self, id: &str, action: &str, limit: Duration) -> Result<(), Status> {
-        let request = post(&format!("/containers/{id}/{action}"), &Value::Null);
-        match self.docker.0.call(request, limit).await {
+        match self.docker.within(limit).act(id, action).await {
             Err(error) if error.status().is_server_error() => Err(unknown(error)),
             // The other errors say that the container has stopped or is gone.
             _ => Ok(()),

@@ -1,78 +1,26 @@
 //! One run of a container, as the engine inspects it.
 
-use std::time::Duration;
+use std::{ops::Deref, time::Duration};
 
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
-use serde::Deserialize;
-use serde_json::Value;
-use skep_objects::task::holder;
-
-use crate::volumes::docker::Event;
-
-/// The engine's defaults for a health check.
-const CHECK_INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
-const CHECK_RETRIES_DEFAULT: u32 = 3;
+use skep_docker_client::{Container, Event};
 
 /// A container that is running or paused.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Run {
-    pub id: String,
-    created: String,
-    state: State,
-    config: Config,
-    #[serde(skip)]
-    is_holder: bool,
-}
+pub struct Run(Container);
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct State {
-    running: bool,
-    pid: u32,
-    started_at: String,
-    finished_at: String,
-    /// Set if the container has a health check.
-    health: Option<Health>,
-}
+impl Deref for Run {
+    type Target = Container;
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Health {
-    status: String,
-    failing_streak: u32,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Config {
-    stop_signal: String,
-    stop_timeout: Option<i64>,
-    healthcheck: Option<HealthCheck>,
-}
-
-/// Zero stands for the default.
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HealthCheck {
-    interval: u64,
-    retries: u32,
+    fn deref(&self) -> &Container {
+        &self.0
+    }
 }
 
 impl Run {
-    /// Reads the inspection of a container. Returns `None` unless that runs.
-    pub fn of(inspected: &Value) -> Option<Run> {
-        let run = Run::deserialize(inspected).ok().filter(|run| run.state.running)?;
-        Some(Run { is_holder: holder::is_holder(inspected), ..run })
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.state.pid
-    }
-
-    pub fn is_holder(&self) -> bool {
-        self.is_holder
+    /// Returns `None` unless the container runs.
+    pub fn of(container: Container) -> Option<Run> {
+        container.state.running.then_some(Run(container))
     }
 
     pub fn age(&self) -> Duration {
@@ -107,12 +55,10 @@ impl Run {
     /// it has closed its port. The next check may end at once.
     pub fn can_turn_unhealthy_within(&self, time: Duration) -> bool {
         let Some(health) = &self.state.health else { return false };
-        let HealthCheck { interval, retries } = self.config.healthcheck.unwrap_or_default();
-        let interval =
-            if interval == 0 { CHECK_INTERVAL_DEFAULT } else { Duration::from_nanos(interval) };
-        let retries = if retries == 0 { CHECK_RETRIES_DEFAULT } else { retries };
-        let pauses = retries.saturating_sub(health.failing_streak).saturating_sub(1);
-        interval.saturating_mul(pauses) < time && self.stop_signal() != Some(Signal::SIGKILL as i32)
+        let check = &self.config.healthcheck;
+        let pauses = check.retries().saturating_sub(health.failing_streak).saturating_sub(1);
+        check.interval().saturating_mul(pauses) < time
+            && self.stop_signal() != Some(Signal::SIGKILL as i32)
     }
 
     /// Returns the rest of the grace period, if this run has got its stop signal within one. The
@@ -120,7 +66,7 @@ impl Run {
     pub fn time_left_to_stop(&self, signals: &[Event], grace_period: Duration) -> Option<Duration> {
         let number = self.stop_signal().map(|number| number.to_string());
         let is_stop = |event: &&Event| {
-            number.is_none() || event.container.attributes.get("signal") == number.as_ref()
+            number.is_none() || event.actor.attributes.get("signal") == number.as_ref()
         };
         let times = signals.iter().filter(is_stop);
         let times =

@@ -1,6 +1,7 @@
 //! Stops on an engine whose containers and events the test describes.
 
 use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
 use skep_objects::task::holder::{HELD_BY_LABEL, RUN_MOUNT};
 use tonic::Code;
 

@@ -19,7 +19,7 @@ use std::{
 
 use futures::StreamExt as _;
 use serde_json::json;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::{ContainerSummary, Engine, TASK_LABEL};
 use skep_objects::task::stop_time::ENGINE_DEFAULT;
 use skep_proto::skep::{ContainerAccess, NodeReport, RunningTasks};
 use tokio::{
@@ -32,10 +32,7 @@ use tracing::debug;
 use crate::{
     local_engine::unit,
     net_namespace::on_new_thread,
-    pace::events,
-    socket_mounts::TASK_LABEL,
     stops::{Stops, StrayStop},
-    volumes::docker::{Container, Docker},
 };
 
 /// The delay before the engine is asked again after a failure.
@@ -53,22 +50,26 @@ const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
 #[derive(Default)]
 pub struct Found {
     /// The containers that run, are paused, or have not started yet.
-    pub containers: Vec<Container>,
+    pub containers: Vec<ContainerSummary>,
     running_tasks: Option<RunningTasks>,
 }
 
 /// The search for strays on one engine.
 pub struct Strays {
     pub stops: Stops,
-    docker: Docker,
+    docker: Engine,
     access: ContainerAccess,
     found: watch::Sender<Arc<Found>>,
 }
 
 impl Strays {
     pub fn new(engine: Engine, access: ContainerAccess) -> Strays {
-        let (stops, docker) = (Stops::new(engine.clone()), Docker(engine));
-        Strays { stops, docker, access, found: watch::Sender::default() }
+        Strays {
+            stops: Stops::new(engine.clone()),
+            docker: engine,
+            access,
+            found: watch::Sender::default(),
+        }
     }
 
     pub fn watch(&self) -> watch::Receiver<Arc<Found>> {
@@ -93,7 +94,7 @@ impl Strays {
         let actions = ["create", "start", "restart", "die", "rename"];
         loop {
             if !self.is_engine_stopped().await
-                && let Ok(changes) = events(&self.docker.0, &actions).await
+                && let Ok(changes) = self.docker.changes(&json!({ "event": actions })).await
             {
                 // One search covers all events that have arrived.
                 let mut changes = pin!(changes.ready_chunks(EVENTS_MAX));
@@ -116,7 +117,7 @@ impl Strays {
 
     /// A request would start an engine that is being stopped.
     async fn is_engine_stopped(&self) -> bool {
-        unit::is_stopped(self.docker.0.socket()).await
+        unit::is_stopped(self.docker.socket()).await
     }
 
     async fn search(&self, run: &Path) -> anyhow::Result<()> {
@@ -126,7 +127,7 @@ impl Strays {
             return Ok(());
         }
         let filters = json!({ "status": ["created", "running", "paused"] });
-        let containers = self.docker.containers_with(&filters).await?;
+        let containers = self.docker.containers(&filters).await?;
         let running =
             Vec::from_iter(containers.iter().filter(|it| it.is_task() && it.is_running()));
 
@@ -149,15 +150,15 @@ impl Strays {
 
         // The end of the last orphan causes another search.
         if has_holders && !has_orphans {
-            let (socket, run) = (self.docker.0.socket().to_owned(), run.to_owned());
+            let (socket, run) = (self.docker.socket().to_owned(), run.to_owned());
             on_new_thread(move || skep_holder::remove_orphans(&socket, &run)).await.flatten()?;
         }
         Ok(())
     }
 
     /// Kills each container that was started again beside a later one of its slot.
-    async fn kill_reruns(&self, running: &[&Container]) -> Result<(), Status> {
-        let mut slots = BTreeMap::<&str, Vec<&Container>>::new();
+    async fn kill_reruns(&self, running: &[&ContainerSummary]) -> Result<(), Status> {
+        let mut slots = BTreeMap::<&str, Vec<&ContainerSummary>>::new();
         for container in running {
             if let Some(slot) = slot(container) {
                 slots.entry(slot).or_default().push(container);
@@ -180,13 +181,13 @@ impl Strays {
 
     /// Lists the tasks for the leader. An engine misses the exit of a container that is restarted
     /// while it waits for its health, so only the event tells of that.
-    async fn running_tasks(&self, running: &[&Container]) -> Result<RunningTasks, Status> {
+    async fn running_tasks(&self, running: &[&ContainerSummary]) -> Result<RunningTasks, Status> {
         let ids = BTreeSet::from_iter(running.iter().filter_map(|container| container.task_id()));
         let restarts = self.docker.past_events(&json!({ "event": ["restart"] })).await?;
 
         let known =
             self.found.borrow().running_tasks.clone().unwrap_or_default().restarted_task_ids;
-        let new = restarts.iter().filter_map(|event| event.container.attributes.get(TASK_LABEL));
+        let new = restarts.iter().filter_map(|event| event.actor.attributes.get(TASK_LABEL));
         let restarted = BTreeSet::from_iter(known.iter().chain(new).map(String::as_str));
         Ok(RunningTasks {
             restarted_task_ids: ids.intersection(&restarted).map(|id| (*id).to_owned()).collect(),
@@ -206,13 +207,13 @@ impl Strays {
 }
 
 /// Returns the slot of a container that an engine has created for a task.
-fn slot(container: &Container) -> Option<&str> {
+fn slot(container: &ContainerSummary) -> Option<&str> {
     let name = container.label(TASK_NAME_LABEL).filter(|_| !container.is_real())?;
     Some(name.rsplit_once('.')?.0)
 }
 
 /// Returns the tasks that have a real container, but no holder.
-fn orphans<'c>(running: &[&'c Container]) -> BTreeSet<&'c str> {
+fn orphans<'c>(running: &[&'c ContainerSummary]) -> BTreeSet<&'c str> {
     let tasks = |is_real: bool| {
         let containers = running.iter().filter(|container| container.is_real() == is_real);
         BTreeSet::from_iter(containers.filter_map(|container| container.task_id()))

@@ -53,7 +53,7 @@ async fn only_an_ended_container_with_a_successor_is_kept_from_starting_and_only
         ("done before", listed("1", "db.1.old", replaced::MISSING_NETWORK), false),
     ] {
         let fake = FakeEngine::by_uri(move |_, _| json!([ended]));
-        replaced::prevent_starts(&Docker(fake.engine.clone()), &live).await.unwrap();
+        replaced::prevent_starts(&fake.engine, &live).await.unwrap();
         let has_connected = fake.requests.lock().iter().any(|path| path.ends_with("/connect"));
         assert_eq!(has_connected, is_kept, "{case}");
     }

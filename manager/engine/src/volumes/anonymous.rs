@@ -3,52 +3,25 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
-use serde_json::Value;
+use skep_docker_client::{ContainerSummary, is_generated_id};
 use skep_host::spawn_blocking;
 use skep_proto::skep::AnonymousVolume;
-
-use super::docker::Container;
 
 /// A volume with more folders than these counts as having files.
 const FOLDERS_MAX: usize = 100;
 
-/// A mount in the engine's list of containers.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Mount {
-    /// The volume's name. Empty for other kinds of mount.
-    pub name: String,
-    pub destination: String,
-    pub source: PathBuf,
-    #[serde(rename = "RW")]
-    pub is_writable: bool,
-}
-
-/// Returns whether the volume name looks like one that an engine generates: 64 hex digits.
-pub fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// Applies [`with_files`] to a response of `/containers/json`.
-pub async fn in_list(list: &Value, engine_folder: &Path) -> Vec<AnonymousVolume> {
-    let listed = list.as_array().into_iter().flatten();
-    let containers = Vec::from_iter(listed.filter_map(|one| Container::deserialize(one).ok()));
-    with_files(&containers, engine_folder).await
-}
-
 /// Returns the anonymous volumes that contain files and belong to tasks among these containers.
-pub(super) async fn with_files(
-    containers: &[Container],
+pub async fn with_files(
+    containers: &[ContainerSummary],
     engine_folder: &Path,
 ) -> Vec<AnonymousVolume> {
     let mut found: Vec<(AnonymousVolume, PathBuf)> = Vec::new();
     for container in containers.iter().filter(|container| !container.is_holder()) {
         let Some(task_id) = container.task_id() else { continue };
-        for mount in container.mounts.iter().flatten().filter(|mount| is_anonymous(&mount.name)) {
+        for mount in container.mounts.iter().filter(|mount| is_generated_id(&mount.name)) {
             // Some engines leave the folder of a volume out of their list.
             let folder = engine_folder.join("volumes").join(&mount.name).join("_data");
-            let path = mount.destination.clone();
+            let path = mount.destination.display().to_string();
             found.push((AnonymousVolume { task_id: task_id.to_owned(), path }, folder));
         }
     }
@@ -83,7 +56,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::socket_mounts::TASK_LABEL;
+    use skep_docker_client::TASK_LABEL;
 
     #[tokio::test]
     async fn only_anonymous_volumes_of_tasks_with_files_are_found() {
@@ -108,7 +81,7 @@ mod tests {
             { "Id": "3", "State": "running", "Labels": { TASK_LABEL: "other" }, "Mounts": null },
         ]);
         assert_eq!(
-            in_list(&list, root.path()).await,
+            with_files(&skep_docker_client::typed::<Vec<_>>(&list), root.path()).await,
             [AnonymousVolume { task_id: "task".into(), path: "/full".into() }]
         );
     }

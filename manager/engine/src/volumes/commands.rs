@@ -26,6 +26,7 @@ use super::{
     streams::{blocking, consume, produce},
     transfers::{Incoming, TEMPORARY_LABEL, Transfer, lost},
 };
+use crate::volumes::docker::LocalVolume as _;
 
 type Done = Result<(), Status>;
 
@@ -39,10 +40,10 @@ impl Volumes {
         let (name, id) = (command.name.as_str(), command.transfer_id);
         let progress = Progress::default();
         match command.action() {
-            Action::PullImage => self.docker.pull(&command.image, &command.registry_auth).await,
+            Action::PullImage => self.pull(&command.image, &command.registry_auth).await,
             Action::FindPaths => {
                 for (volume, path) in command.volume_names.iter().zip(&command.paths) {
-                    self.docker.check_binds(volume, path).await?;
+                    self.check_binds(volume, path).await?;
                 }
                 let found = self.find_paths(command.paths.clone()).await?;
                 output.send_data(found.encode_to_vec().into()).await;
@@ -150,18 +151,14 @@ impl Volumes {
             (None, None) => None,
         };
         let exists = folder.is_some();
-        let root = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or_default());
+        let root = info.docker_root_dir;
         // Under userns-remap, the name of the engine's folder is UID.GID.
-        let is_remapped = info["SecurityOptions"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|option| option == "name=userns");
+        let is_remapped = info.security_options.iter().any(|option| option == "name=userns");
         let id_mapping =
             root.file_name().filter(|_| is_remapped).unwrap_or_default().display().to_string();
         let size =
             blocking(move || folder.map_or(Ok(Size::default()), |folder| size_of(&folder))).await?;
-        let containers = self.docker.containers(name).await?;
+        let containers = self.users_of(name).await?;
         let anonymous_volumes = super::anonymous::with_files(&containers, &root).await;
         let kept = self.kept.list().await?;
         let kept_size = self.kept.measure(&kept).await;
@@ -175,7 +172,7 @@ impl Volumes {
             exists,
             size_bytes: size.bytes,
             files: size.files,
-            labels: volume.and_then(|volume| volume.labels).unwrap_or_default(),
+            labels: volume.map(|volume| volume.labels).unwrap_or_default(),
             free_bytes: free.bytes.saturating_add(kept_size.bytes),
             free_files: free.files.saturating_add(kept_size.files),
             id_mapping,
@@ -206,7 +203,7 @@ impl Volumes {
         transfer: &Transfer,
     ) -> Result<PathBuf, Status> {
         let labels = [(TEMPORARY_LABEL.to_owned(), name.to_owned())].into();
-        Ok(self.docker.create(&transfer.temporary_name, &labels).await?.folder()?.to_owned())
+        Ok(self.docker.create_volume(&transfer.temporary_name, &labels).await?.folder()?.to_owned())
     }
 
     pub(super) async fn begin_restore(&self, name: &str, id: u64, kept_id: &str) -> Done {
@@ -273,12 +270,12 @@ impl Volumes {
             Some(volume) if !purge => self.kept.take_from(&volume).await.map_err(cannot_keep)?,
             _ => None,
         };
-        if let Err(status) = self.docker.delete(&format!("/volumes/{name}")).await {
+        if let Err(status) = self.docker.remove_volume(name).await {
             // If this fails too, the data is still kept.
             if let Some(held) = held {
                 let _ = self.put_back(held, name).await;
             }
-            return Err(status);
+            return Err(status.into());
         }
         if purge {
             self.kept.purge(name).await?;
@@ -297,7 +294,7 @@ impl Volumes {
     /// Removes the stopped task containers that mount the volume. Swarm keeps them, and they would
     /// prevent the volume's removal.
     async fn remove_containers(&self, name: &str) -> Done {
-        let containers = self.docker.containers(name).await?;
+        let containers = self.users_of(name).await?;
         if let Some(container) =
             containers.iter().find(|container| container.is_running() || !container.is_task())
         {
@@ -307,13 +304,13 @@ impl Volumes {
             )));
         }
         for container in containers {
-            self.docker.remove_container(&container.id).await?;
+            self.remove_container(&container.id).await?;
         }
         Ok(())
     }
 
     pub(super) async fn check_stopped(&self, name: &str) -> Done {
-        match self.docker.containers(name).await?.iter().find(|container| container.is_running()) {
+        match self.users_of(name).await?.iter().find(|container| container.is_running()) {
             Some(container) => Err(Status::failed_precondition(format!(
                 "container {} still uses volume {name}",
                 container.name()

@@ -12,6 +12,7 @@ use super::{
     streams::blocking,
     transfers::{Incoming, lost},
 };
+use crate::volumes::docker::LocalVolume as _;
 
 /// The volume that gets the data.
 struct Destination {
@@ -36,7 +37,7 @@ impl Volumes {
         if let Some(path) = skep_objects::backups::data_names::path(&name) {
             // While any container runs on such a volume, even to read, the engine keeps the old
             // folder mounted and gives it to the new tasks.
-            for volume in self.docker.bound_volumes(path).await? {
+            for volume in self.bound_volumes(path).await? {
                 self.check_stopped(&volume).await?;
             }
             return self.commit_path(transfer, transfer_id).await;
@@ -53,7 +54,7 @@ impl Volumes {
             self.check_stopped(&kept.name).await?;
             labels = kept.description.unwrap_or_default().labels;
         }
-        let volume = self.docker.create(&name, &labels).await?;
+        let volume = self.docker.create_volume(&name, &labels).await?;
         let folder = volume.folder()?.to_owned();
         let present = folder.clone();
         let has_data = !blocking(move || folders::is_empty(&present)).await?;

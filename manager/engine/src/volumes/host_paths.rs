@@ -56,7 +56,7 @@ impl Volumes {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
         let unavailable = |error: io::Error| Status::unavailable(error.to_string());
-        let socket = UnixStream::connect(self.docker.0.socket()).await.map_err(unavailable)?;
+        let socket = UnixStream::connect(self.docker.socket()).await.map_err(unavailable)?;
         let engine = socket.peer_cred().map_err(unavailable)?.pid().unwrap_or(0);
         let permit =
             THREADS.acquire().await.map_err(|error| Status::internal(error.to_string()))?;

@@ -2,17 +2,16 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use serde_json::Value;
+use skep_docker_client::{Volume, is_generated_id};
 use skep_folder_copy::measure;
 use skep_proto::skep::{ContainerAccess, ReportedVolume, VolumeReport};
 use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
-use super::{
-    Volumes, anonymous::is_anonymous, docker::Volume, kept::Kept, streams::blocking,
-    transfers::is_temporary,
-};
-use crate::{local_engine::unit, pace::Pace};
+use super::{Volumes, kept::Kept, streams::blocking, transfers::is_temporary};
+use crate::{local_engine::unit, pace::Pace, volumes::docker::LocalVolume as _};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between scans on an idle node. Only sizes, and changes made directly in the
@@ -72,8 +71,7 @@ impl Volumes {
         }
         for Volume { name, .. } in &inventory.temporary {
             let is_needed = self.transfers.lock().needs(name);
-            if !is_needed && let Err(status) = self.docker.delete(&format!("/volumes/{name}")).await
-            {
+            if !is_needed && let Err(status) = self.docker.remove_volume(name).await {
                 debug!(%status, name, "cannot remove a temporary volume");
             }
         }
@@ -82,15 +80,15 @@ impl Volumes {
     }
 
     pub(super) async fn update_report(&self) -> Result<Inventory, Status> {
-        if unit::is_stopped(self.docker.0.socket()).await {
+        if unit::is_stopped(self.docker.socket()).await {
             return Err(Status::unavailable("the engine is stopped"));
         }
 
         // Report only named local volumes that are neither temporary nor kept data.
         let (temporary, mut volumes): (Vec<_>, Vec<_>) =
-            self.docker.volumes().await?.into_iter().partition(is_temporary);
+            self.docker.volumes(&Value::Null).await?.into_iter().partition(is_temporary);
         let kept = self.kept.among(&volumes).await?;
-        volumes.retain(|volume| volume.is_local() && !is_anonymous(&volume.name));
+        volumes.retain(|volume| volume.is_local() && !is_generated_id(&volume.name));
         volumes.retain(|volume| kept.iter().all(|one| one.name != volume.name));
         volumes.sort_by(|one, other| one.name.cmp(&other.name));
 

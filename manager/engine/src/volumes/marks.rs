@@ -13,6 +13,7 @@ use skep_proto::skep::{DataMark, FoundData, VolumeCommand};
 use tonic::Status;
 
 use super::{Volumes, streams::blocking};
+use crate::volumes::docker::LocalVolume as _;
 
 const FILE_NAME: &str = "skep-identity";
 /// The maximum number of bytes to read from a mark file. A mark has about 80.
@@ -37,7 +38,7 @@ impl Volumes {
         let (mark, is_empty) =
             blocking(move || Ok((read(&folder)?, folder.read_dir()?.next().is_none()))).await?;
         let is_in_use = mark.as_ref().is_some_and(|mark| mark.is_old)
-            && self.docker.containers(name).await?.iter().any(|container| container.is_running());
+            && self.users_of(name).await?.iter().any(|container| container.is_running());
         Ok(FoundData { exists: true, mark, is_empty, is_in_use })
     }
 

@@ -24,17 +24,20 @@ mod streams;
 mod testing;
 mod transfers;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use parking_lot::Mutex;
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_proto::skep::NodeReport;
 use tokio::sync::watch;
 
-use self::{docker::Docker, kept::KeptVolumes, transfers::Transfers};
+use self::{kept::KeptVolumes, transfers::Transfers};
+
+/// The timeout of a call to the engine. A slow disk needs this long to remove millions of files.
+const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct Volumes {
-    docker: Docker,
+    docker: Engine,
     /// The state folder of the node. It gets the hashes of the blocks that were sent, restic's
     /// cache, and the records of incomplete restores.
     temporary_folder: PathBuf,
@@ -50,7 +53,7 @@ impl Volumes {
         temporary_folder: PathBuf,
         report: watch::Sender<NodeReport>,
     ) -> Volumes {
-        let docker = Docker(engine);
+        let docker = engine.within(CALL_TIMEOUT);
         let kept = KeptVolumes::new(docker.clone());
         Volumes { docker, temporary_folder, transfers: Mutex::default(), kept, report }
     }

@@ -17,10 +17,8 @@ use axum::{
 use http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::{Engine, TASK_LABEL};
 use tokio::net::UnixListener;
-
-use crate::socket_mounts::TASK_LABEL;
 
 /// While the engine's folder has this file, no volume can be removed.
 pub const REFUSE_REMOVALS: &str = "refuse-removals";

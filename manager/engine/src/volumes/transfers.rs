@@ -8,15 +8,17 @@ use std::{
     time::Duration,
 };
 
+use skep_docker_client::Volume;
 use skep_folder_copy::{Sender, Target, room};
 use tokio::{sync::Mutex, time::Instant};
 use tonic::Status;
 
 use super::{
-    docker::{Volume, generate_name, is_generated_name},
+    docker::{generate_name, is_generated_name},
     kept::Held,
     saved_paths::Staged,
 };
+use crate::volumes::docker::LocalVolume as _;
 
 /// The label of temporary volumes. Its value is the name of the real one.
 pub const TEMPORARY_LABEL: &str = "skep.transfer-of";
@@ -183,7 +185,7 @@ fn has_room(spare: &Transfer) -> bool {
 /// Whether a transfer has created this volume. A power cut can lose its label. A spec can give any
 /// volume the label, so the name must always fit.
 pub fn is_temporary(volume: &Volume) -> bool {
-    let labels = volume.labels.as_ref().filter(|labels| !labels.is_empty());
+    let labels = Some(&volume.labels).filter(|labels| !labels.is_empty());
     is_generated_name(TEMPORARY_PREFIX, &volume.name)
         && volume.folder().is_ok()
         && labels.is_none_or(|labels| labels.contains_key(TEMPORARY_LABEL))

@@ -3,10 +3,10 @@
 
 use std::{mem::take, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use skep_objects::{
     task::{
-        holder::{FILES, Fields, LABEL, MOUNT_FOLDER, RUN_MOUNT},
+        holder::{FILES, Fields, HolderPlan, LABEL, MOUNT_FOLDER, RUN_MOUNT},
         stop_time::ENGINE_DEFAULT,
     },
     volumes::service_name,
@@ -53,17 +53,17 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
         ("PidsLimit".into(), take(&mut container.pids_limit).into()),
         ("Init".into(), container.init.replace(false).into()),
     ]);
-    let plan = json!({
-        "Config": take_config(container, grace_period),
-        "HostConfig": host_config,
-        "Files": files(container),
-        "Labels": split_from_holder(&mut container.labels, fields.network_of.is_some()),
-        "NetworkOf": fields.network_of,
-        "IsRestarted": is_restarted,
-        "Service": service,
-        "IsJob": is_job,
-    });
-    container.labels.insert(LABEL.to_owned(), plan.to_string());
+    let plan = HolderPlan {
+        config: take_config(container, grace_period),
+        host_config,
+        files: files(container),
+        labels: split_from_holder(&mut container.labels, fields.network_of.is_some()),
+        network_of: fields.network_of,
+        is_restarted,
+        service,
+        is_job,
+    };
+    container.labels.insert(LABEL.to_owned(), json!(plan).to_string());
 
     let program = format!("{MOUNT_FOLDER}/{}", FILES[0]);
     container.command = vec![program.clone(), "run".into(), task.id.clone()];
@@ -90,7 +90,7 @@ pub fn wrap(tables: &Tables, task: &mut Task) {
 
 /// Takes the process of the real container out of the spec, in the form of the engine's API. Where
 /// that has an empty value, the engine uses the image's.
-fn take_config(container: &mut ContainerSpec, grace_period: Duration) -> Value {
+fn take_config(container: &mut ContainerSpec, grace_period: Duration) -> Map<String, Value> {
     let unless_empty = |words: Vec<String>| (!words.is_empty()).then_some(words);
     let nanoseconds = |time| u64::try_from(duration(time).unwrap_or_default().as_nanos()).ok();
     let check = container.healthcheck.take().map(|check| {
@@ -103,14 +103,15 @@ fn take_config(container: &mut ContainerSpec, grace_period: Duration) -> Value {
             "StartInterval": nanoseconds(check.start_interval),
         })
     });
-    json!({
-        "Entrypoint": unless_empty(take(&mut container.command)),
-        "Cmd": unless_empty(take(&mut container.args)),
-        "User": take(&mut container.user),
-        "StopSignal": take(&mut container.stop_signal),
-        "StopTimeout": grace_period.as_secs(),
-        "Healthcheck": check,
-    })
+    let fields = [
+        ("Entrypoint", json!(unless_empty(take(&mut container.command)))),
+        ("Cmd", json!(unless_empty(take(&mut container.args)))),
+        ("User", take(&mut container.user).into()),
+        ("StopSignal", take(&mut container.stop_signal).into()),
+        ("StopTimeout", grace_period.as_secs().into()),
+        ("Healthcheck", check.into()),
+    ];
+    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Returns the paths at which the engine gives the container its secrets and configs.

@@ -1,9 +1,10 @@
 //! The fields that a task cannot have, such as devices. The container of such a task runs a holder,
 //! which creates the real container. `docker/holder/DECISIONS.md` has the design.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use serde_json::{Map, Value, json};
+use skep_docker_types::{HostConfig, typed};
 use skep_proto::{
     pairing::{self, HOLDER_LABEL},
     swarmkit::{ContainerSpec, Node, Service, Task, TaskSpec, task_status::RuntimeStatus},
@@ -19,22 +20,10 @@ use crate::{
     },
 };
 
-/// The label of a container spec that has the fields.
-pub const LABEL: &str = "skep.container";
-/// The label of a real container that has the ID of its holder.
-pub const HELD_BY_LABEL: &str = "org.skep.held-by";
-
-/// The names of the program and of the link to the engine's socket, in a node's folder for holders.
-pub const FILES: [&str; 2] = ["holder", "engine.sock"];
-/// The folder in a holder that has those files, and the machine's `/run`.
-pub const MOUNT_FOLDER: &str = "/.skep";
-/// The path of the machine's `/run` in a holder.
-pub const RUN_MOUNT: &str = "/.skep/run";
+pub use skep_docker_types::holder::*;
 
 /// What a holder gets beyond the grace period, because it stops the guests of its network first.
 pub const EXTRA_STOP_TIME: Duration = Duration::from_secs(60);
-/// The exit code of a holder that could not start the real container.
-pub const EXIT_NOT_STARTED: u8 = 125;
 
 /// The fields of the engine's `HostConfig` that the label may set.
 const HOST_CONFIG_FIELDS: [&str; 10] = [
@@ -98,9 +87,9 @@ impl Fields {
     }
 
     /// Returns the paths of its devices on the machine.
-    pub fn device_paths(&self) -> impl Iterator<Item = &str> {
-        let devices = self.host_config.get("Devices").and_then(Value::as_array);
-        devices.into_iter().flatten().filter_map(|device| device["PathOnHost"].as_str())
+    pub fn device_paths(&self) -> impl Iterator<Item = String> + use<> {
+        let devices = typed::<HostConfig>(&json!(self.host_config)).devices;
+        devices.into_iter().map(|device| device.path_on_host)
     }
 }
 
@@ -138,21 +127,6 @@ pub fn needs_owner<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> bool {
 /// Whether the node has the holder's program. Also true for simulated workers, which run nothing.
 pub fn runs_on(node: &Node) -> bool {
     has_no_engine(node.description.as_ref()) || pairing::label(node, HOLDER_LABEL).is_some()
-}
-
-/// Whether a container, as an engine lists or inspects it, is a holder.
-pub fn is_holder(container: &Value) -> bool {
-    let mut mounts = container["Mounts"].as_array().into_iter().flatten();
-    mounts.any(|mount| {
-        let path = |name: &str| Path::new(mount[name].as_str().unwrap_or_default());
-        is_mount_of_holder(path("Source"), path("Destination"))
-    })
-}
-
-/// Whether a mount shows that its container is a holder. An image can set labels, but only root on
-/// the node gets this mount.
-pub fn is_mount_of_holder(source: &Path, destination: &Path) -> bool {
-    source == Path::new("/run") && destination == Path::new(RUN_MOUNT)
 }
 
 #[cfg(test)]

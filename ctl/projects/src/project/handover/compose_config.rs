@@ -8,7 +8,6 @@ use skep_ctl_base::errors::Failure;
 use skep_ctl_images::Compose;
 
 use super::{
-    container::{entries, items, text},
     refusal,
     setup::{Mount, Port, Setup, Source, comparable, real_path, target},
 };
@@ -178,7 +177,9 @@ impl Config {
                 ("volume", "") => Source::Anonymous,
                 ("volume", key) => {
                     let volume = &self.0["volumes"][key];
-                    Source::of_volume(text(&volume["name"]), &volume["driver_opts"])
+                    let options = entries(&volume["driver_opts"])
+                        .map(|(name, it)| (name.clone(), text(it).to_owned()));
+                    Source::of_volume(text(&volume["name"]), &options.collect())
                 }
                 _ => Source::Memory,
             };
@@ -187,4 +188,16 @@ impl Config {
         }
         mounts
     }
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
 }

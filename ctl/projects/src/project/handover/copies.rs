@@ -30,7 +30,7 @@ use skep_proto::skep::{
 use tokio::{io::AsyncWriteExt as _, net::UnixStream};
 
 use super::{
-    container::{Container, text},
+    container::ComposeContainer,
     folders::{Fixed, mount_points},
     machine::Machine,
     refusal,
@@ -111,7 +111,7 @@ impl Copies {
     }
 
     /// Returns the anonymous volumes of these containers for which the swarm has data.
-    pub fn of_containers(&self, containers: &[Container]) -> Vec<Part> {
+    pub fn of_containers(&self, containers: &[ComposeContainer]) -> Vec<Part> {
         let stack = &self.record.stack;
         let mut parts = Vec::<Part>::new();
         for container in containers {
@@ -184,8 +184,8 @@ impl Copies {
             let mut local = None;
             if host == machine.hostname() {
                 // The last report of a node can be minutes old.
-                let found = machine.volume(name).await?;
-                local = found.and_then(|it| measure(Path::new(text(&it["Mountpoint"]))).ok());
+                let found = machine.engine.volume(name).await?;
+                local = found.and_then(|it| measure(&it.mountpoint).ok());
             }
             if local.is_none() && volume.pin.is_some() && volume.state() != State::Present {
                 return Err(refusal(format!(

@@ -3,43 +3,39 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use skep_compose::with_tag;
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_ctl_services::service::registry::{Pinned, look_up};
+use skep_docker_client::{Config, Image};
 use skep_docker_json::image::ImageReference;
 use skep_objects::images::swarm_images::has_registry;
 
-use super::{
-    container::{Container, items, text, time},
-    differences::Difference,
-    machine::Machine,
-};
+use super::{container::ComposeContainer, differences::Difference, machine::Machine};
 use crate::project::images::Images;
 
 /// The repository for images that Compose runs although their tags mean other ones.
 const SUBSTITUTE_REPOSITORY: &str = "skep-kept";
 
 /// Returns the digests that a registry may have for an image.
-fn digests(image: &Value) -> Vec<&str> {
-    let names = items(&image["RepoDigests"]).iter().map(text);
+fn digests(image: &Image) -> Vec<&str> {
+    let names = image.repo_digests.iter();
     let mut all = Vec::from_iter(names.filter_map(|name| Some(name.split_once('@')?.1)));
     // In the containerd image store, the ID is the digest, and stays when the tag moves.
-    all.push(text(&image["Id"]));
+    all.push(&image.id);
     all.dedup();
     all
 }
 
 /// Whether a container was created from an image of this name, or of a substitute for it.
-fn is_created_from(container: &Container, name: &str) -> bool {
-    let own = container.image_name();
+fn is_created_from(container: &ComposeContainer, name: &str) -> bool {
+    let own = container.config.image.as_str();
     own.starts_with(SUBSTITUTE_REPOSITORY) || with_tag(own).is_ok_and(|tagged| tagged == name)
 }
 
 /// Lets an image's name mean the image of this container, as far as a digest can say that.
 pub async fn pin(
     machine: &Machine,
-    container: &Container,
+    container: &ComposeContainer,
     name: &str,
     images: &mut Images,
 ) -> Result<(), Failure> {
@@ -49,7 +45,7 @@ pub async fn pin(
     else {
         return Ok(());
     };
-    let image = machine.image(container.image_id()).await?.unwrap_or_default();
+    let image = machine.image(&container.image_id).await?.unwrap_or_default();
     let names = Vec::from_iter(digests(&image).into_iter().map(|it| reference.with_digest(it)));
 
     if let Some(Ok(newest)) = images.lookups.get(name) {
@@ -67,9 +63,11 @@ pub async fn pin(
 
     // Without the registry, only the classic image store shows that a digest is from there. The
     // containerd store has one also for a local build, which no engine could pull again.
-    for digest in digests(&image).into_iter().filter(|digest| *digest != container.image_id()) {
+    for digest in
+        digests(&image).into_iter().filter(|digest| *digest != container.image_id.as_str())
+    {
         let local = machine.image(&format!("{}@{digest}", reference.repository())).await?;
-        if local.is_some_and(|local| local["Id"] == container.image_id()) {
+        if local.is_some_and(|local| local.id == container.image_id) {
             let pinned = Pinned { image: reference.with_digest(digest), platforms: Vec::new() };
             images.lookups.insert(name.to_owned(), Ok(pinned));
         }
@@ -80,13 +78,13 @@ pub async fn pin(
 /// Describes the change, if a task with the image `next` would not run that of the container.
 pub async fn difference(
     machine: &Machine,
-    container: &Container,
+    container: &ComposeContainer,
     next: &str,
 ) -> Result<Option<Difference>, Failure> {
-    let image = machine.image(container.image_id()).await?.unwrap_or_default();
+    let image = machine.image(&container.image_id).await?.unwrap_or_default();
     let is_same = match next.split_once('@') {
         Some((_, digest)) => digests(&image).contains(&digest),
-        None => machine.image(next).await?.is_some_and(|local| local["Id"] == image["Id"]),
+        None => machine.image(next).await?.is_some_and(|local| local.id == image.id),
     };
     if is_same {
         return Ok(None);
@@ -95,7 +93,7 @@ pub async fn difference(
     let name = next.split('@').next().unwrap_or(next);
     let what = format!("it would get another image, because {name} is not the one that it runs");
     let kept = format!("{}:adopted", container.name().to_lowercase());
-    let id = container.image_id().trim_start_matches("sha256:");
+    let id = container.image_id.trim_start_matches("sha256:");
     let remedy = format!(
         "to keep its image, run 'docker tag {id:.12} {kept}' and write 'image: {kept}' into the file"
     );
@@ -120,14 +118,14 @@ pub struct Handover {
 
 impl Handover {
     /// Plans it for a service that runs `image`, and that Compose knows as `name`. Pulls the image
-    /// if this machine lacks it, and returns what `docker image inspect` prints of it.
+    /// if this machine lacks it, and returns its settings.
     pub async fn add(
         &mut self,
         machine: &Machine,
         stack: &str,
         key: &str,
         (name, image): (&str, &str),
-    ) -> Result<Value, Failure> {
+    ) -> Result<Config, Failure> {
         let exact = match ImageReference::parse(image) {
             Some(it) if it.digest.is_some() => {
                 format!("{}@{}", it.repository(), it.digest.unwrap_or_default())
@@ -139,25 +137,25 @@ impl Handover {
         }
         let Some(own) = machine.image(&exact).await? else {
             self.to_build.push(key.to_owned());
-            return Ok(Value::Null);
+            return Ok(Config::default());
         };
 
-        let id = text(&own["Id"]).to_owned();
+        let id = own.id.clone();
         self.ids.insert(id.clone());
-        let tagged = machine.image(name).await?.filter(|tagged| tagged["Id"] != own["Id"]);
-        let is_newer =
-            tagged.as_ref().is_none_or(|it| time(&own["Created"]) > time(&it["Created"]));
-        let is_other_user = |container: &&Container| {
+        let tagged = machine.image(name).await?.filter(|tagged| tagged.id != own.id);
+        let created_at = |image: &Image| image.created.as_str()?.parse::<jiff::Timestamp>().ok();
+        let is_newer = tagged.as_ref().is_none_or(|it| created_at(&own) > created_at(it));
+        let is_other_user = |container: &&ComposeContainer| {
             container.project() != Some(stack)
                 && container.swarm_service().is_none()
-                && with_tag(container.image_name()).is_ok_and(|other| other == name)
+                && with_tag(&container.config.image).is_ok_and(|other| other == name)
         };
         let other = machine.containers.iter().find(is_other_user).filter(|_| tagged.is_some());
 
         // A registry's tag never moves back, and it stays for the containers of other projects.
         if !has_registry(image) || is_newer && other.is_none() {
             self.tags.insert(name.to_owned(), id);
-            return Ok(own);
+            return Ok(own.config);
         }
         self.untagged.insert(key.to_owned(), substitute(&id));
         match other.filter(|_| is_newer) {
@@ -173,7 +171,7 @@ impl Handover {
                 "{key} keeps its image until the next 'docker compose up', which gives it the newer {name} of this machine"
             )),
         }
-        Ok(own)
+        Ok(own.config)
     }
 
     /// Gives each image its substitute name. On a full disk, Skep would otherwise remove it as soon
@@ -198,10 +196,13 @@ impl Handover {
     pub async fn release(&self, machine: &Machine) {
         let is_needed = |name: &String| {
             self.untagged.values().any(|used| used == name)
-                || machine.containers.iter().any(|container| container.image_name() == name)
+                || machine
+                    .containers
+                    .iter()
+                    .any(|container| container.config.image.as_str() == name)
         };
         for name in self.ids.iter().map(|id| substitute(id)).filter(|name| !is_needed(name)) {
-            machine.engine.untag(&name).await;
+            let _ = machine.engine.untag(&name).await;
         }
     }
 }
@@ -215,5 +216,5 @@ async fn tag(machine: &Machine, id: &str, name: &str) -> Result<(), Failure> {
     let Some(name) = ImageReference::parse(name).filter(|name| name.digest.is_none()) else {
         return Ok(());
     };
-    machine.engine.tag(id, &name.repository(), name.tag.unwrap_or("latest")).await
+    Ok(machine.engine.tag(id, &name.repository(), name.tag.unwrap_or("latest")).await?)
 }

@@ -7,15 +7,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
+use serde_json::json;
 use skep_ctl_base::{errors::Failure, stored::all_done};
+use skep_docker_client::{Labels, Network, RestartPolicy, Volume};
 use skep_proto::skep::project_record::adoption::Subnet;
 
-use super::{
-    container::{Container, items, text},
-    machine::Machine,
-    refusal, subnets,
-};
+use super::{container::ComposeContainer, machine::Machine, refusal, subnets};
 
 const LABEL: &str = "org.skep.journal";
 /// The restart policies with which an engine may start a stopped container after a reboot.
@@ -28,13 +25,13 @@ pub struct Journal {
     pub id: u64,
     /// The state of each container before the adoption, by container ID.
     containers: BTreeMap<String, Earlier>,
-    networks: Vec<Value>,
+    networks: Vec<Network>,
 }
 
 #[derive(Deserialize, Serialize)]
 struct Earlier {
     was_running: bool,
-    restart_policy: Value,
+    restart_policy: RestartPolicy,
 }
 
 impl Journal {
@@ -42,7 +39,7 @@ impl Journal {
     pub async fn read(
         machine: &Machine,
         stack: &str,
-        containers: &[Container],
+        containers: &[ComposeContainer],
     ) -> Result<Option<Journal>, Failure> {
         let journal = read::<Journal>(machine, stack).await?;
         Ok(journal.filter(|it| containers.iter().all(|one| it.has(one))))
@@ -50,23 +47,23 @@ impl Journal {
 
     /// Describes the project as it is, or as it was before an `interrupted` adoption.
     pub fn new(
-        containers: &[Container],
-        networks: Vec<Value>,
+        containers: &[ComposeContainer],
+        networks: Vec<Network>,
         interrupted: Option<Journal>,
     ) -> Journal {
         let mut journal = Journal { id: rand::random(), containers: BTreeMap::new(), networks };
         if let Some(interrupted) = interrupted {
             journal.containers = interrupted.containers;
-            journal.containers.retain(|id, _| containers.iter().any(|it| it.id() == id));
+            journal.containers.retain(|id, _| containers.iter().any(|it| it.id.as_str() == id));
             for network in interrupted.networks {
-                if journal.networks.iter().all(|present| present["Name"] != network["Name"]) {
+                if journal.networks.iter().all(|present| present.name != network.name) {
                     journal.networks.push(network);
                 }
             }
         }
         for container in containers {
-            let restart_policy = container.restart_policy().clone();
-            let earlier = journal.containers.entry(container.id().to_owned());
+            let restart_policy = container.host_config.restart_policy.clone();
+            let earlier = journal.containers.entry(container.id.clone());
             let earlier = earlier.or_insert(Earlier { was_running: false, restart_policy });
             earlier.was_running |= container.is_running();
         }
@@ -74,22 +71,22 @@ impl Journal {
     }
 
     /// Whether each container that it describes is among these.
-    pub fn has_only(&self, containers: &[Container]) -> bool {
-        self.containers.keys().all(|id| containers.iter().any(|it| it.id() == id))
+    pub fn has_only(&self, containers: &[ComposeContainer]) -> bool {
+        self.containers.keys().all(|id| containers.iter().any(|it| it.id.as_str() == id))
     }
 
     /// Returns the subnets of the project's bridges.
     pub fn subnets(&self) -> Vec<Subnet> {
-        let bridges = self.networks.iter().filter(|network| network["Driver"] == "bridge");
+        let bridges = self.networks.iter().filter(|network| network.driver == "bridge");
         bridges.flat_map(subnets::of_bridge).collect()
     }
 
-    pub fn has(&self, container: &Container) -> bool {
-        self.containers.contains_key(container.id())
+    pub fn has(&self, container: &ComposeContainer) -> bool {
+        self.containers.contains_key(&container.id)
     }
 
-    pub fn was_running(&self, container: &Container) -> bool {
-        self.containers.get(container.id()).is_some_and(|earlier| earlier.was_running)
+    pub fn was_running(&self, container: &ComposeContainer) -> bool {
+        self.containers.get(&container.id).is_some_and(|earlier| earlier.was_running)
     }
 
     /// Stores the journal, stops the containers, and removes their networks, whose names and
@@ -98,19 +95,17 @@ impl Journal {
         &self,
         machine: &Machine,
         stack: &str,
-        containers: &[Container],
+        containers: &[ComposeContainer],
     ) -> Result<(), Failure> {
         write(machine, stack, self).await?;
         for container in containers.iter().rev() {
             // If this command is killed, a reboot must not start a second writer on the data.
-            if RETURNING_POLICIES.contains(&text(&container.restart_policy()["Name"])) {
-                set_restart_policy(machine, container, &json!({ "Name": "unless-stopped" }))
-                    .await?;
+            if RETURNING_POLICIES.contains(&container.host_config.restart_policy.name.as_str()) {
+                let policy =
+                    RestartPolicy { name: "unless-stopped".into(), maximum_retry_count: 0 };
+                set_restart_policy(machine, container, &policy).await?;
             }
-            machine
-                .engine
-                .post(&format!("containers/{}/stop", container.id()), &Value::Null)
-                .await?;
+            machine.engine.act(&container.id, "stop").await?;
         }
         machine.remove_networks(stack).await
     }
@@ -120,12 +115,12 @@ impl Journal {
         &self,
         machine: &Machine,
         stack: &str,
-        containers: &[Container],
+        containers: &[ComposeContainer],
     ) -> Result<(), Failure> {
         machine.wait_for_free_names(stack).await;
         let present = machine.networks(stack).await?;
         for network in &self.networks {
-            if present.iter().all(|other| other["Name"] != network["Name"]) {
+            if present.iter().all(|other| other.name != network.name) {
                 create_again(machine, network, containers).await?;
             }
         }
@@ -141,14 +136,14 @@ impl Journal {
     async fn start_container(
         &self,
         machine: &Machine,
-        container: &Container,
+        container: &ComposeContainer,
     ) -> Result<(), Failure> {
-        let Some(earlier) = self.containers.get(container.id()) else { return Ok(()) };
+        let Some(earlier) = self.containers.get(&container.id) else { return Ok(()) };
         set_restart_policy(machine, container, &earlier.restart_policy).await?;
         if !earlier.was_running {
             return Ok(());
         }
-        machine.engine.post(&format!("containers/{}/start", container.id()), &Value::Null).await
+        Ok(machine.engine.act(&container.id, "start").await?)
     }
 }
 
@@ -207,8 +202,8 @@ pub async fn write(
         Some(last) => format!("{}.{}", first_name(stack), last.number.saturating_add(1)),
         None => first_name(stack),
     };
-    let labels = json!({ LABEL: json!(journal).to_string() });
-    machine.engine.post("volumes/create", &json!({ "Name": name, "Labels": labels })).await?;
+    let labels = Labels::from([(LABEL.into(), json!(journal).to_string())]);
+    machine.engine.create_volume(&name, &labels).await?;
     remove_volumes(machine, &older).await
 }
 
@@ -220,7 +215,7 @@ pub async fn remove(machine: &Machine, stack: &str) -> Result<(), Failure> {
 /// Removes the oldest first, so that an interruption does not make an older journal count again.
 async fn remove_volumes(machine: &Machine, all: &[Stored]) -> Result<(), Failure> {
     for Stored { name, .. } in all {
-        machine.engine.delete(&format!("volumes/{name}?force=1")).await?;
+        machine.engine.delete(&format!("/volumes/{name}?force=1")).await?;
     }
     Ok(())
 }
@@ -228,17 +223,15 @@ async fn remove_volumes(machine: &Machine, all: &[Stored]) -> Result<(), Failure
 /// Lists the journals of a stack, the oldest first.
 async fn list(machine: &Machine, stack: &str) -> Result<Vec<Stored>, Failure> {
     let first = first_name(stack);
-    let filters = json!({ "name": [first] });
-    let found = machine.engine.read(&format!("volumes?filters={filters}")).await?;
-    let stored = |volume: &Value| {
-        let name = text(&volume["Name"]);
+    let found = machine.engine.volumes(&json!({ "name": [first] })).await?;
+    let stored = |Volume { name, mut labels, .. }| {
         let number = match name.strip_prefix(&first)? {
             "" => 0,
             rest => rest.strip_prefix('.')?.parse().ok()?,
         };
-        Some(Stored { number, name: name.into(), text: text(&volume["Labels"][LABEL]).into() })
+        Some(Stored { number, name, text: labels.remove(LABEL).unwrap_or_default() })
     };
-    let mut all = Vec::from_iter(items(&found["Volumes"]).iter().filter_map(stored));
+    let mut all = Vec::from_iter(found.into_iter().filter_map(stored));
     all.sort_by_key(|stored| stored.number);
     Ok(all)
 }
@@ -250,34 +243,27 @@ fn first_name(stack: &str) -> String {
 
 async fn create_again(
     machine: &Machine,
-    network: &Value,
-    containers: &[Container],
+    network: &Network,
+    containers: &[ComposeContainer],
 ) -> Result<(), Failure> {
-    let engine = machine.engine;
-    let fields =
-        ["Name", "Driver", "Internal", "Attachable", "EnableIPv6", "IPAM", "Options", "Labels"];
-    let settings = Value::from_iter(fields.map(|field| (field, network[field].clone())));
-    engine.post("networks/create", &settings).await?;
+    let (engine, name) = (machine.engine, &network.name);
+    engine.create_network(network).await?;
 
     // The containers still refer to the ID of the removed network.
-    let name = text(&network["Name"]);
     for container in containers {
-        let Some((_, endpoint)) = container.endpoints().find(|(joined, _)| *joined == name) else {
-            continue;
-        };
-        let leave = json!({ "Container": container.id(), "Force": true });
-        engine.post(&format!("networks/{name}/disconnect"), &leave).await?;
-        let join = json!({ "Container": container.id(), "EndpointConfig": endpoint });
-        engine.post(&format!("networks/{name}/connect"), &join).await?;
+        if let Some(endpoint) = container.network_settings.networks.get(name) {
+            engine.disconnect(name, &container.id, true).await?;
+            engine.connect(name, &container.id, endpoint).await?;
+        }
     }
     Ok(())
 }
 
 async fn set_restart_policy(
     machine: &Machine,
-    container: &Container,
-    policy: &Value,
+    container: &ComposeContainer,
+    policy: &RestartPolicy,
 ) -> Result<(), Failure> {
-    let path = format!("containers/{}/update", container.id());
-    machine.engine.post(&path, &json!({ "RestartPolicy": policy })).await
+    let path = format!("/containers/{}/update", container.id);
+    Ok(machine.engine.post(&path, &json!({ "RestartPolicy": policy })).await?)
 }

@@ -2,9 +2,9 @@
 
 use std::{fs, path::Path};
 
-use serde_json::Value;
 use skep_client::machines::StoredNodes as _;
 use skep_ctl_base::connect::Connection;
+use skep_docker_client::Config;
 use skep_objects::{
     names::hostname,
     service::compose_containers::{KEPT_LABELS, drops_labels},
@@ -13,7 +13,7 @@ use skep_objects::{
 use skep_proto::swarmkit::{NodeRole, ServiceSpec, list_nodes_request::Filters};
 
 use super::{
-    container::{Container, text},
+    container::ComposeContainer,
     differences::{Difference, sentence},
     machine::Machine,
 };
@@ -31,16 +31,15 @@ const TRAEFIK_FILE_BYTES_MAX: u64 = 1 << 20;
 const CONTAINER_NAME: &str = ".ContainerName";
 
 /// Describes the labels of a container that its service would lack, or have with other values.
-/// `image` is what `docker image inspect` prints.
 pub fn changed(
-    container: &Container,
-    image: &Value,
+    container: &ComposeContainer,
+    image: &Config,
     spec: &ServiceSpec,
     remedy: &str,
 ) -> Option<Difference> {
     let next = &spec.container()?.labels;
-    let changed = container.labels().filter(|(name, value)| {
-        let next = next.get(*name).map(String::as_str).or(image["Config"]["Labels"][name].as_str());
+    let changed = container.config.labels.iter().filter(|(name, value)| {
+        let next = next.get(*name).or(image.labels.get(*name));
         next != Some(*value) && !UNCOMPARED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     });
     let what = sentence("these labels would change", changed.map(|(name, _)| name.to_owned()))?;
@@ -49,7 +48,7 @@ pub fn changed(
 
 /// Describes a label that asks a backup program to stop the container while it copies the data,
 /// such as `docker-volume-backup.stop-during-backup`.
-pub fn stopped_for_backups(container: &Container) -> Option<Difference> {
+pub fn stopped_for_backups(container: &ComposeContainer) -> Option<Difference> {
     let asks_for_stop = |(name, value): &(&str, &str)| {
         let has_word = |word: &str| name.split(['.', '-', '_']).any(|it| it == word);
         has_word("stop") && has_word("backup") && !value.eq_ignore_ascii_case("false")
@@ -84,8 +83,8 @@ pub async fn of_older_manager(
 /// Describes the routes that would change because a Traefik among `all` reads something of a
 /// container that its task lacks.
 pub fn read_by_traefik(
-    all: &[Container],
-    container: &Container,
+    all: &[ComposeContainer],
+    container: &ComposeContainer,
     spec: &ServiceSpec,
 ) -> Option<Difference> {
     let labels = spec.container()?.labels.iter();
@@ -136,7 +135,7 @@ pub fn read_by_traefik(
 struct Settings(Vec<String>);
 
 impl Settings {
-    fn of(container: &Container) -> Settings {
+    fn of(container: &ComposeContainer) -> Settings {
         let arguments = Vec::from_iter(container.command());
         let mut lines = Vec::new();
         let mut files = Vec::new();
@@ -173,10 +172,10 @@ impl Settings {
 }
 
 /// Reads a file that a container has from a mount.
-fn read_mounted(container: &Container, file: &str) -> Option<String> {
-    container.mounts().iter().find_map(|mount| {
-        let rest = Path::new(file).strip_prefix(text(&mount["Destination"])).ok()?;
-        let mut path = Path::new(text(&mount["Source"])).to_owned();
+fn read_mounted(container: &ComposeContainer, file: &str) -> Option<String> {
+    container.mounts.iter().find_map(|mount| {
+        let rest = Path::new(file).strip_prefix(&mount.destination).ok()?;
+        let mut path = mount.source.clone();
         path.extend(rest);
         path.metadata().ok().filter(|it| it.is_file() && it.len() <= TRAEFIK_FILE_BYTES_MAX)?;
         fs::read_to_string(path).ok()
@@ -185,6 +184,9 @@ fn read_mounted(container: &Container, file: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+    use skep_docker_client::typed;
+
     use serde_json::json;
     use skep_proto::swarmkit::{ContainerSpec, TaskSpec, task_spec::Runtime};
 
@@ -203,9 +205,9 @@ mod tests {
         let spec = spec(&labels);
         labels["com.docker.compose.service"] = "web".into();
         labels["com.docker.compose.image"] = "1234".into();
-        let container = Container(json!({ "Config": { "Labels": labels } }));
-        let mut traefik = Container(traefik);
-        traefik.0["State"] = json!({ "Running": true });
+        let container = ComposeContainer(typed(&json!({ "Config": { "Labels": labels } })));
+        let mut traefik = ComposeContainer(typed(&traefik));
+        traefik.0.state.running = true;
         read_by_traefik(&[traefik], &container, &spec).is_some()
     }
 
@@ -260,7 +262,8 @@ mod tests {
             ("docker-volume-backup.archive-pre", "pg_dumpall", false),
             ("skep.volume-backup", "stop", false),
         ] {
-            let container = Container(json!({ "Config": { "Labels": { name: value } } }));
+            let container =
+                ComposeContainer(typed(&json!({ "Config": { "Labels": { name: value } } })));
             assert_eq!(stopped_for_backups(&container).is_some(), expected, "{name}={value}");
         }
     }
@@ -271,11 +274,12 @@ mod tests {
             "com.docker.compose.image": "1", "skep.https": "a.org", "of.image": "1",
             "kept": "1", "lost": "1", "other": "1",
         });
-        let container = Container(json!({ "Config": { "Labels": labels } }));
+        let container = ComposeContainer(typed(&json!({ "Config": { "Labels": labels } })));
         let image = json!({ "Config": { "Labels": { "of.image": "1" } } });
         let next = spec(&json!({ "kept": "1", "other": "2", "new": "1" }));
 
-        let difference = changed(&container, &image, &next, "").unwrap().to_string();
+        let difference =
+            changed(&container, &typed(&image["Config"]), &next, "").unwrap().to_string();
 
         assert!(difference.contains("these labels would change: lost, other;"), "{difference}");
     }

@@ -6,12 +6,13 @@ use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection, errors::Failure, objects::Stored as _, resolve::resolve_node,
 };
-use skep_ctl_images::LocalEngine;
+use skep_ctl_images::local_engine;
+use skep_docker_client::{Engine, Image, Network, optional};
 use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use skep_proto::swarmkit::Node;
 use tokio::time::{sleep, timeout};
 
-use super::container::{Container, items, text};
+use super::container::ComposeContainer;
 
 /// A deployment does not wait longer for a Docker that may have nothing to do with it.
 const QUICK_FIND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,12 +24,12 @@ const NETWORK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct Machine {
-    pub engine: &'static LocalEngine,
+    pub engine: &'static Engine,
     pub node: Node,
     /// The folder in which the engine keeps its volumes.
     pub volume_folder: PathBuf,
     /// All containers of the engine, as they were when the machine was found.
-    pub containers: Vec<Container>,
+    pub containers: Vec<ComposeContainer>,
 }
 
 impl Machine {
@@ -47,17 +48,17 @@ impl Machine {
         limit: Duration,
     ) -> Result<Option<Machine>, Failure> {
         let ask = async {
-            let engine = LocalEngine::get().await?;
-            Some((engine, engine.read("info").await.ok()?))
+            let engine = local_engine().await?;
+            Some((engine, engine.info().await.ok()?))
         };
         let Ok(Some((engine, info))) = timeout(limit, ask).await else { return Ok(None) };
-        let id = text(&info["Swarm"]["NodeID"]);
+        let id = &info.swarm.node_id;
         if id.is_empty() {
             return Ok(None);
         }
         let Ok(node) = resolve_node(connection, id).await else { return Ok(None) };
 
-        let volume_folder = PathBuf::from(text(&info["DockerRootDir"])).join("volumes");
+        let volume_folder = info.docker_root_dir.join("volumes");
         let mut machine = Machine { engine, node, volume_folder, containers: Vec::new() };
         machine.containers = machine.read_containers().await?;
         Ok(Some(machine))
@@ -73,24 +74,24 @@ impl Machine {
     }
 
     /// Reads all containers as they are now, also stopped ones.
-    pub async fn read_containers(&self) -> Result<Vec<Container>, Failure> {
+    pub async fn read_containers(&self) -> Result<Vec<ComposeContainer>, Failure> {
         let mut containers = Vec::new();
-        for listed in items(&self.engine.read("containers/json?all=1").await?) {
-            let path = format!("containers/{}/json", text(&listed["Id"]));
-            containers.extend(self.engine.find(&path).await?.map(Container));
+        for listed in self.engine.containers(&Value::Null).await? {
+            containers
+                .extend(optional(self.engine.container(&listed.id).await)?.map(ComposeContainer));
         }
         Ok(containers)
     }
 
     /// Reads the local networks that Compose has made for a project.
-    pub async fn networks(&self, project: &str) -> Result<Vec<Value>, Failure> {
+    pub async fn networks(&self, project: &str) -> Result<Vec<Network>, Failure> {
         let all = self.networks_with(COMPOSE_PROJECT, project).await?;
-        Ok(items(&all).iter().filter(|network| network["Scope"] == "local").cloned().collect())
+        Ok(all.into_iter().filter(Network::is_local).collect())
     }
 
     pub async fn remove_networks(&self, project: &str) -> Result<(), Failure> {
         for network in self.networks(project).await? {
-            self.engine.delete(&format!("networks/{}", text(&network["Id"]))).await?;
+            self.engine.delete(&format!("/networks/{}", network.id)).await?;
         }
         Ok(())
     }
@@ -99,7 +100,7 @@ impl Machine {
     /// timeout, the creation of such a network reports the conflict.
     pub async fn wait_for_free_names(&self, stack: &str) {
         let wait = async {
-            while self.networks_with(STACK, stack).await.is_ok_and(|all| !items(&all).is_empty()) {
+            while self.networks_with(STACK, stack).await.is_ok_and(|all| !all.is_empty()) {
                 sleep(NETWORK_INTERVAL).await;
             }
         };
@@ -107,17 +108,11 @@ impl Machine {
     }
 
     /// Reads an image by its name or ID; `None` if the engine lacks it.
-    pub async fn image(&self, name: &str) -> Result<Option<Value>, Failure> {
-        self.engine.find(&format!("images/{name}/json")).await
+    pub async fn image(&self, name: &str) -> Result<Option<Image>, Failure> {
+        Ok(optional(self.engine.image(name).await)?)
     }
 
-    /// Reads a volume; `None` if the engine lacks it.
-    pub async fn volume(&self, name: &str) -> Result<Option<Value>, Failure> {
-        self.engine.find(&format!("volumes/{name}")).await
-    }
-
-    async fn networks_with(&self, label: &str, value: &str) -> Result<Value, Failure> {
-        let filters = json!({ "label": [format!("{label}={value}")] });
-        self.engine.read(&format!("networks?filters={filters}")).await
+    async fn networks_with(&self, label: &str, value: &str) -> Result<Vec<Network>, Failure> {
+        Ok(self.engine.networks(&json!({ "label": [format!("{label}={value}")] })).await?)
     }
 }

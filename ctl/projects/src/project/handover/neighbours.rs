@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde_json::Value;
 use skep_compose::{ComposeProject, Objects};
 use skep_ctl_base::{
     connect::Connection,
@@ -18,7 +19,7 @@ use skep_objects::{
 use skep_proto::swarmkit::mount::Type;
 
 use super::{
-    container::{Container, items, text},
+    container::ComposeContainer,
     differences::{Answer, Difference, confirm},
     machine::Machine,
     refusal,
@@ -50,7 +51,7 @@ const COMMANDS_WITH_NAMES: [&str; 3] = ["exec", "logs", "cp"];
 const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
 /// Returns the running containers that belong neither to the project nor to its stack.
-fn others<'m>(machine: &'m Machine, stack: &'m str) -> impl Iterator<Item = &'m Container> {
+fn others<'m>(machine: &'m Machine, stack: &'m str) -> impl Iterator<Item = &'m ComposeContainer> {
     machine.containers.iter().filter(move |container| {
         container.is_running()
             && container.project() != Some(stack)
@@ -59,9 +60,9 @@ fn others<'m>(machine: &'m Machine, stack: &'m str) -> impl Iterator<Item = &'m 
 }
 
 /// Returns the paths that a container has mounted, and whether it can write to each.
-pub(super) fn paths_of(container: &Container) -> impl Iterator<Item = (PathBuf, bool)> {
-    let mounts = container.mounts().iter().filter(|mount| !text(&mount["Source"]).is_empty());
-    mounts.map(|mount| (real_path(Path::new(text(&mount["Source"]))), mount["RW"] == true))
+pub(super) fn paths_of(container: &ComposeContainer) -> impl Iterator<Item = (PathBuf, bool)> {
+    let mounts = container.mounts.iter().filter(|mount| !mount.source.as_os_str().is_empty());
+    mounts.map(|mount| (real_path(&mount.source), mount.is_writable))
 }
 
 /// Asks for confirmation if another container writes to a folder of the project, because two
@@ -94,7 +95,7 @@ pub(super) fn writers(
     // A mount of a folder above the project, as a file manager has it, shows no particular use.
     let is_shared =
         |path: &PathBuf| path.starts_with(&folder) && own.iter().any(|it| overlap(it, path));
-    let difference = |other: &Container| {
+    let difference = |other: &ComposeContainer| {
         let (path, _) = paths_of(other).find(|(path, writes)| *writes && is_shared(path))?;
         let what = format!("it writes to {}, which this project would use too", path.display());
         let remedy = match other.project().filter(|_| real_path(other.project_folder()) == folder) {
@@ -112,7 +113,7 @@ pub(super) fn users_of<'a>(
     machine: &'a Machine,
     stack: &'a str,
     paths: &'a [(PathBuf, bool)],
-) -> impl Iterator<Item = (&'a Container, &'a PathBuf)> {
+) -> impl Iterator<Item = (&'a ComposeContainer, &'a PathBuf)> {
     others(machine, stack).filter_map(move |other| {
         // Monitoring services mount the whole machine, or the engine's folder.
         let mounted = paths_of(other).filter(|(path, _)| !machine.volume_folder.starts_with(path));
@@ -138,14 +139,14 @@ pub(super) async fn check_networks(
     external: &[String],
 ) -> Result<(), Failure> {
     let own = machine.networks(stack).await?;
-    for network in items(&machine.engine.read("networks").await?) {
-        let name = text(&network["Name"]);
-        if network["Scope"] != "local" || PREDEFINED_NETWORKS.contains(&name) {
+    for network in &machine.engine.networks(&Value::Null).await? {
+        let name = network.name.as_str();
+        if !network.is_local() || PREDEFINED_NETWORKS.contains(&name) {
             continue;
         }
         let members = machine.containers.iter().filter(|it| it.aliases_on(name).is_some());
         let members = Vec::from_iter(members);
-        let is_own = own.iter().any(|made| made["Id"] == network["Id"]);
+        let is_own = own.iter().any(|made| made.id == network.id);
         let stranger = members.iter().find(|member| {
             // A container of `docker compose run` that has ended needs no network any more.
             member.label(COMPOSE_PROJECT) != stack
@@ -159,7 +160,7 @@ pub(super) async fn check_networks(
 
         let cause =
             format!("tasks cannot join {name}, a network of this machine only, and {cause}");
-        if network["Driver"] != "bridge" {
+        if network.driver != "bridge" {
             return Err(refusal(format!(
                 "{cause}; create it again with 'docker network create --scope swarm'"
             )));
@@ -179,12 +180,12 @@ pub(super) async fn check_networks(
 
 /// Lists the cron jobs and units of this machine that name one of the containers, or that run
 /// Compose in the project's folder. The scripts that they name count as their text.
-pub(super) fn jobs(stack: &str, folder: &Path, containers: &[Container]) -> Vec<Difference> {
+pub(super) fn jobs(stack: &str, folder: &Path, containers: &[ComposeContainer]) -> Vec<Difference> {
     let files = JOB_PATHS.iter().flat_map(|path| match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
         Err(_) => vec![PathBuf::from(path)],
     });
-    let names = Vec::from_iter(containers.iter().map(Container::name));
+    let names = Vec::from_iter(containers.iter().map(|it| it.name()));
     let difference = |file: PathBuf| {
         let job = fs::read_to_string(&file).ok()?;
         let mut texts =

@@ -13,7 +13,7 @@ use skep_ctl_base::errors::Failure;
 use skep_proto::skep::project_record::Options;
 
 use super::{
-    container::{self, Container, text},
+    container::{self, ComposeContainer},
     journal::{self, Journal},
     machine::Machine,
     refusal,
@@ -45,7 +45,11 @@ pub async fn take_from_containers(search: &mut Search, machine: &Machine) -> Res
     containers.retain(|container| real_path(container.project_folder()) == folder);
 
     // Compose labels a container when it creates it, so the newest one shows the last command.
-    let Some(newest) = containers.iter().max_by_key(|it| it.created_at()) else { return Ok(()) };
+    let Some(newest) =
+        containers.iter().max_by_key(|it| it.created.parse::<jiff::Timestamp>().ok())
+    else {
+        return Ok(());
+    };
     let existing = |label| {
         let paths = newest.label(label).split(',').map(PathBuf::from);
         Vec::from_iter(paths.filter(|path| path.is_file()))
@@ -58,7 +62,7 @@ pub async fn take_from_containers(search: &mut Search, machine: &Machine) -> Res
 
     // An interrupted adoption has stopped some of the containers, or all of them.
     let interrupted = journal::read::<Journal>(machine, &name).await?;
-    let has_run = |container: &&Container| {
+    let has_run = |container: &&ComposeContainer| {
         container.is_running() || interrupted.as_ref().is_some_and(|it| it.was_running(container))
     };
     let is_stopped = !containers.iter().any(|container| has_run(&container));
@@ -74,14 +78,14 @@ pub async fn take_from_containers(search: &mut Search, machine: &Machine) -> Res
 fn project_in(
     folder: &Path,
     search: &Search,
-    all: &[Container],
+    all: &[ComposeContainer],
 ) -> Result<Option<String>, Failure> {
     let own_name = project_name(search).ok();
     if is_named(search) {
         return Ok(own_name);
     }
 
-    let is_here = |container: &&Container| real_path(container.project_folder()) == folder;
+    let is_here = |container: &&ComposeContainer| real_path(container.project_folder()) == folder;
     let mut here = Vec::from_iter(all.iter().filter(is_here));
     if here.iter().any(|container| container.project().is_some() && container.is_running()) {
         here.retain(|container| container.is_running());
@@ -143,11 +147,11 @@ pub fn activate_profiles(search: &mut Search, services: &BTreeSet<String>) {
 }
 
 /// Finds the home folder of whoever has started the containers, if the file has a path in it.
-fn home_of(search: &Search, containers: &[Container]) -> Option<String> {
+fn home_of(search: &Search, containers: &[ComposeContainer]) -> Option<String> {
     let home = search.source.env.get(HOME)?;
     let project = load_project(search).ok()?;
-    let mounts = containers.iter().flat_map(Container::mounts);
-    let sources = Vec::from_iter(mounts.map(|mount| Path::new(text(&mount["Source"]))));
+    let mounts = containers.iter().flat_map(|container| &container.mounts);
+    let sources = Vec::from_iter(mounts.map(|mount| mount.source.as_path()));
 
     let mut missing = project.home_paths().filter(|path| !sources.contains(path));
     missing.find_map(|path| {

@@ -5,16 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use jiff::Timestamp;
 use serde_json::Value;
 use skep_compose::shell_word;
 use skep_ctl_base::errors::{Failure, one_line};
 use skep_deployer::content::listed;
+use skep_docker_client::FileChange;
 
-use super::{
-    container::{Container, items, text, time},
-    differences::Difference,
-    machine::Machine,
-};
+use super::{container::ComposeContainer, differences::Difference, machine::Machine};
 
 /// Programs expect to lose what they have in these folders.
 const TEMPORARY_PATHS: [&str; 8] =
@@ -48,14 +46,14 @@ impl OwnFiles {
     /// Examines a container. `payloads` are the targets of its configs and secrets.
     pub async fn find(
         machine: &Machine,
-        container: &Container,
+        container: &ComposeContainer,
         payloads: &[PathBuf],
     ) -> Result<OwnFiles, Failure> {
-        let changes =
-            machine.engine.read(&format!("containers/{}/changes", container.id())).await?;
-        let mounted = container.mounts().iter().map(|mount| text(&mount["Destination"]).into());
+        let changes: Option<Vec<FileChange>> =
+            machine.engine.get(&format!("/containers/{}/changes", container.id)).await?;
+        let mounted = container.mounts.iter().map(|mount| mount.destination.clone());
         let mounted = Vec::from_iter(mounted.chain(payloads.iter().cloned()));
-        let paths = candidates(&changes, &mounted);
+        let paths = candidates(changes.as_deref().unwrap_or_default(), &mounted);
 
         let mut found =
             OwnFiles { has_any: paths.len() > EXAMINED_PATHS_MAX, ..OwnFiles::default() };
@@ -64,15 +62,16 @@ impl OwnFiles {
             if found.data_folders.iter().any(|known| folder.starts_with(known)) {
                 continue;
             }
-            let Some(stat) = machine.engine.stat(container.id(), path).await else {
+            let Some(stat) = machine.engine.stat(container.id.as_str(), path).await else {
                 // The path may be data that the engine cannot show now.
                 found.has_any = true;
                 continue;
             };
-            let is_file = stat["mode"].as_u64().is_some_and(|mode| mode & FILE_TYPE_BITS == 0);
+            let is_file = stat.mode & FILE_TYPE_BITS == 0;
             // A new owner counts as a modification, and keeps the file's time.
-            let is_from_image = kind == MODIFIED && time(&stat["mtime"]) < container.created_at();
-            if !is_file || stat["size"] == 0 || is_from_image {
+            let time = |text: &str| text.parse::<Timestamp>().ok();
+            let is_from_image = kind == MODIFIED && time(&stat.mtime) < time(&container.created);
+            if !is_file || stat.size == 0 || is_from_image {
                 continue;
             }
 
@@ -87,7 +86,12 @@ impl OwnFiles {
 
     /// Describes the loss, if the container may have data. `key` names its service, and `apply` is
     /// the command that gives the service a new mount.
-    pub fn difference(&self, key: &str, container: &Container, apply: &str) -> Option<Difference> {
+    pub fn difference(
+        &self,
+        key: &str,
+        container: &ComposeContainer,
+        apply: &str,
+    ) -> Option<Difference> {
         let first = self.data_folders.first()?;
         let folders = self.data_folders.iter().map(|folder| folder.display().to_string());
         let what = format!(
@@ -107,14 +111,14 @@ impl OwnFiles {
 /// Saves the files of a container in an image, unless it has none. Call it before the removal.
 pub async fn save(
     machine: &Machine,
-    container: &Container,
+    container: &ComposeContainer,
     payloads: &[PathBuf],
 ) -> Result<(), Failure> {
     if !OwnFiles::find(machine, container, payloads).await?.has_any {
         return Ok(());
     }
     let tag = format!("{:.TAG_NAME_CHARS_MAX$}-{}", container.name(), container.short_id());
-    let path = format!("commit?container={}&repo={REPOSITORY}&tag={tag}", container.id());
+    let path = format!("/commit?container={}&repo={REPOSITORY}&tag={tag}", container.id);
     machine.engine.post(&path, &Value::Null).await?;
 
     let name = one_line(container.name());
@@ -126,11 +130,8 @@ pub async fn save(
 
 /// Returns the changed paths that may be files of value, each with its kind. New paths outside the
 /// configuration come first.
-fn candidates<'c>(changes: &'c Value, mounted: &[PathBuf]) -> Vec<(u64, &'c Path)> {
-    let change = |change: &'c Value| {
-        (change["Kind"].as_u64().unwrap_or(MODIFIED), Path::new(text(&change["Path"])))
-    };
-    let mut paths = Vec::from_iter(items(changes).iter().map(change));
+fn candidates<'c>(changes: &'c [FileChange], mounted: &[PathBuf]) -> Vec<(u64, &'c Path)> {
+    let mut paths = Vec::from_iter(changes.iter().map(|change| (change.kind, &*change.path)));
     let folders = BTreeSet::from_iter(paths.iter().filter_map(|(_, path)| path.parent()));
 
     paths.retain(|(kind, path)| {
@@ -171,6 +172,7 @@ mod tests {
         let changes =
             Value::from_iter(changes.map(|(kind, path)| json!({ "Kind": kind, "Path": path })));
 
+        let changes: Vec<FileChange> = skep_docker_client::typed(&changes);
         let paths = candidates(&changes, &["/data".into()]);
 
         let expected = [(1, "/var/lib/grafana/grafana.db"), (0, "/etc/nginx.conf")];

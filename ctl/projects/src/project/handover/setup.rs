@@ -9,9 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use serde_json::Value;
 use skep_compose::{Objects, cleaned, is_anonymous_volume, unescaped};
 use skep_ctl_base::errors::Failure;
+use skep_docker_client::{Config, Labels};
 use skep_objects::{
     https::proxy,
     network::{dns_names::attachments, local_ports},
@@ -25,7 +25,7 @@ use skep_proto::{
 };
 
 use super::{
-    container::{Container, entries, is_anonymous, items, text},
+    container::{ComposeContainer, is_anonymous},
     machine::Machine,
 };
 
@@ -78,29 +78,30 @@ impl Setup {
     /// Describes a container of Compose, which is one of `replicas`.
     pub async fn of_container(
         machine: &Machine,
-        container: &Container,
+        container: &ComposeContainer,
         replicas: u64,
     ) -> Result<Setup, Failure> {
         let mut mounts = BTreeMap::new();
-        for mount in container.mounts() {
-            let source = match text(&mount["Type"]) {
-                "bind" => Source::Path(real_path(Path::new(text(&mount["Source"])))),
+        for mount in &container.mounts {
+            let source = match mount.kind.as_str() {
+                "bind" => Source::Path(real_path(&mount.source)),
                 "volume" if is_anonymous(mount) => Source::Anonymous,
                 "volume" => {
-                    let volume = machine.volume(text(&mount["Name"])).await?.unwrap_or_default();
-                    Source::of_volume(text(&mount["Name"]), &volume["Options"])
+                    let volume = machine.engine.volume(&mount.name).await?.unwrap_or_default();
+                    Source::of_volume(&mount.name, &volume.options)
                 }
                 _ => Source::Memory,
             };
-            let is_read_only = mount["RW"] == false;
-            mounts.insert(target(text(&mount["Destination"])), Mount { source, is_read_only });
+            mounts.insert(
+                target(&mount.destination),
+                Mount { source, is_read_only: !mount.is_writable },
+            );
         }
 
-        let config = &container.0["Config"];
-        let mode = text(&container.0["HostConfig"]["NetworkMode"]);
+        let (config, mode) = (&container.config, container.host_config.network_mode.as_str());
         let has_mode = ["host", "none", "bridge", "default"].contains(&mode)
             || container.network_owner().is_some();
-        let networks = container.endpoints().map(|(network, _)| {
+        let networks = container.network_settings.networks.keys().map(|network| {
             let aliases = container.aliases_on(network).unwrap_or_default();
             let names = aliases.into_iter().chain([container.name()]).map(str::to_owned);
             (network.clone(), names.collect())
@@ -109,10 +110,10 @@ impl Setup {
             replicas: Some(replicas),
             mounts,
             payloads: BTreeMap::new(),
-            variables: variables(items(&config["Env"]).iter().map(|pair| text(pair).to_owned())),
-            user: text(&config["User"]).to_owned(),
-            entrypoint: Some(words(&config["Entrypoint"])),
-            arguments: words(&config["Cmd"]),
+            variables: variables(config.env.iter().cloned()),
+            user: config.user.clone(),
+            entrypoint: Some(config.entrypoint.clone()),
+            arguments: config.cmd.clone(),
             ports: ports_of(container),
             networks: (!has_mode).then(|| comparable(networks)),
         })
@@ -166,26 +167,24 @@ impl Setup {
         }
     }
 
-    /// Adds what an engine takes from the image. `image` is what `docker image inspect` prints.
-    pub fn with_image(mut self, image: &Value) -> Setup {
-        let config = &image["Config"];
-        let own = items(&config["Env"]).iter().map(|pair| text(pair).to_owned());
-        for (name, value) in variables(own) {
+    /// Adds what an engine takes from the image.
+    pub fn with_image(mut self, image: &Config) -> Setup {
+        for (name, value) in variables(image.env.iter().cloned()) {
             self.variables.entry(name).or_insert(value);
         }
-        for (path, _) in entries(&config["Volumes"]) {
+        for path in image.volumes.keys() {
             let anonymous = Mount { source: Source::Anonymous, is_read_only: false };
             self.mounts.entry(target(path)).or_insert(anonymous);
         }
         if self.user.is_empty() {
-            text(&config["User"]).clone_into(&mut self.user);
+            self.user.clone_from(&image.user);
         }
 
         // A service with an entrypoint of its own does not get the arguments of the image.
         if self.entrypoint.is_none() {
-            self.entrypoint = Some(words(&config["Entrypoint"]));
+            self.entrypoint = Some(image.entrypoint.clone());
             if self.arguments.is_empty() {
-                self.arguments = words(&config["Cmd"]);
+                self.arguments.clone_from(&image.cmd);
             }
         }
         self
@@ -212,9 +211,10 @@ impl Setup {
 
 impl Source {
     /// Describes a named volume by the options of its driver, which can make it a bind mount.
-    pub fn of_volume(name: &str, options: &Value) -> Source {
-        if host_paths::binds_device(text(&options["o"])) {
-            return Source::Path(real_path(Path::new(text(&options["device"]))));
+    pub fn of_volume(name: &str, options: &Labels) -> Source {
+        let option = |name| options.get(name).map_or("", String::as_str);
+        if host_paths::binds_device(option("o")) {
+            return Source::Path(real_path(Path::new(option("device"))));
         }
         Source::Volume(name.to_owned())
     }
@@ -290,17 +290,17 @@ impl fmt::Display for Port {
 }
 
 /// Returns the ports that a container publishes. A range counts as all its ports.
-pub fn ports_of(container: &Container) -> BTreeSet<Port> {
+pub fn ports_of(container: &ComposeContainer) -> BTreeSet<Port> {
     let mut ports = BTreeSet::new();
-    for (name, bindings) in entries(&container.0["HostConfig"]["PortBindings"]) {
+    for (name, bindings) in &container.host_config.port_bindings {
         // The engine opens no port on the host's network, or on internal ones.
-        let opened = items(&container.0["NetworkSettings"]["Ports"][name]);
-        if container.0["State"]["Status"] == "running" && opened.is_empty() {
+        let opened = container.network_settings.ports.get(name).into_iter().flatten().flatten();
+        if container.state.status == "running" && opened.count() == 0 {
             continue;
         }
         let (target, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
-        for binding in items(bindings) {
-            let (address, published) = (text(&binding["HostIp"]), text(&binding["HostPort"]));
+        for binding in bindings.iter().flatten() {
+            let (address, published) = (&binding.host_ip, &binding.host_port);
             ports.extend(Port::range(address, published, target.parse().unwrap_or(0), protocol));
         }
     }
@@ -346,12 +346,8 @@ fn variables(pairs: impl Iterator<Item = String>) -> BTreeMap<String, String> {
     pairs.filter_map(split).collect()
 }
 
-fn words(list: &Value) -> Vec<String> {
-    items(list).iter().map(|word| text(word).to_owned()).collect()
-}
-
 /// Returns a path in a container in one spelling.
-pub fn target(path: &str) -> PathBuf {
+pub fn target(path: impl AsRef<Path>) -> PathBuf {
     cleaned(&Path::new("/").join(path))
 }
 

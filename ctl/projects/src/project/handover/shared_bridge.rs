@@ -6,13 +6,13 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use serde_json::Value;
 use skep_compose::shell_word;
 use skep_ctl_base::errors::Failure;
+use skep_docker_client::{Endpoint, Network};
 use skep_proto::skep::project_record::adoption::Subnet;
 
 use super::{
-    container::{Container, entries, items, text},
+    container::ComposeContainer,
     refusal,
     subnets::{self, UsedRanges},
 };
@@ -22,9 +22,8 @@ const RANGE_BITS_MIN: u8 = 2;
 
 /// A bridge and its containers.
 pub(super) struct SharedBridge<'b> {
-    /// What `docker network inspect` prints.
-    pub network: &'b Value,
-    pub members: &'b [&'b Container],
+    pub network: &'b Network,
+    pub members: &'b [&'b ComposeContainer],
 }
 
 impl SharedBridge<'_> {
@@ -57,19 +56,18 @@ impl SharedBridge<'_> {
     fn commands(&self, subnets: &[Subnet]) -> Vec<String> {
         let name = shell_word(self.name());
         let nets = Vec::from_iter(subnets.iter().filter_map(|it| it.subnet.parse::<IpNet>().ok()));
-        let kept = |member: &Container| {
+        let kept = |member: &ComposeContainer| {
             let mut all = self.addresses(member);
             all.retain(|address| nets.iter().any(|net| net.contains(address)));
             all
         };
         let mut taken = Vec::from_iter(self.members.iter().flat_map(|member| kept(member)));
-        for config in items(&self.network["IPAM"]["Config"]) {
-            let reserved = entries(&config["AuxiliaryAddresses"]);
-            taken.extend(reserved.filter_map(|(_, address)| text(address).parse::<IpAddr>().ok()));
-        }
+        let reserved =
+            self.network.ipam.config.iter().flat_map(|it| it.auxiliary_addresses.values());
+        taken.extend(reserved.filter_map(|address| address.parse::<IpAddr>().ok()));
 
         let mut create = "skep network create --attachable".to_owned();
-        if self.network["Internal"] == true {
+        if self.network.internal {
             create += " --internal";
         }
         if nets.iter().any(|net| net.addr().is_ipv6()) {
@@ -90,7 +88,7 @@ impl SharedBridge<'_> {
         }
 
         let disconnect =
-            |it: &&Container| format!("docker network disconnect {name} {}", it.name());
+            |it: &&ComposeContainer| format!("docker network disconnect {name} {}", it.name());
         let mut commands = Vec::from_iter(self.members.iter().map(disconnect));
         commands.extend([format!("docker network rm {name}"), format!("{create} {name}")]);
         for member in self.members {
@@ -111,33 +109,32 @@ impl SharedBridge<'_> {
     }
 
     fn name(&self) -> &str {
-        text(&self.network["Name"])
+        &self.network.name
     }
 
-    fn endpoint<'c>(&self, member: &'c Container) -> &'c Value {
-        &member.0["NetworkSettings"]["Networks"][self.name()]
+    fn endpoint(&self, member: &ComposeContainer) -> Endpoint {
+        member.network_settings.networks.get(self.name()).cloned().unwrap_or_default()
     }
 
     /// Returns the addresses that a container has asked for.
-    fn fixed(&self, member: &Container) -> Vec<IpAddr> {
-        let asked = &self.endpoint(member)["IPAMConfig"];
-        let all = ["IPv4Address", "IPv6Address"].into_iter();
-        all.filter_map(|field| text(&asked[field]).parse().ok()).collect()
+    fn fixed(&self, member: &ComposeContainer) -> Vec<IpAddr> {
+        let asked = self.endpoint(member).fixed_addresses.unwrap_or_default();
+        [asked.ipv4, asked.ipv6].iter().filter_map(|address| address.parse().ok()).collect()
     }
 
     /// Returns the addresses that a container has asked for, and the IPv4 address that it has got.
-    fn addresses(&self, member: &Container) -> Vec<IpAddr> {
+    fn addresses(&self, member: &ComposeContainer) -> Vec<IpAddr> {
         let mut all = self.fixed(member);
         if !all.iter().any(IpAddr::is_ipv4) {
-            all.extend(text(&self.endpoint(member)["IPAddress"]).parse::<IpAddr>());
+            all.extend(self.endpoint(member).ip_address.parse::<IpAddr>());
         }
         all
     }
 }
 
 /// Whether a container runs, and reads Docker's API or has published ports.
-fn may_be_proxy(container: &Container) -> bool {
-    let has_ports = entries(&container.0["HostConfig"]["PortBindings"]).next().is_some();
+fn may_be_proxy(container: &ComposeContainer) -> bool {
+    let has_ports = !container.host_config.port_bindings.is_empty();
     container.is_running() && (has_ports || container.socket_mount().is_some())
 }
 
@@ -151,6 +148,7 @@ fn free_range(pool: IpNet, taken: &[IpAddr]) -> Option<IpNet> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_docker_client::typed;
 
     use super::*;
 
@@ -170,12 +168,13 @@ mod tests {
     fn containers_keep_their_addresses_or_else_the_proxies_restart() {
         let config = json!([{ "Subnet": "172.19.0.0/16", "Gateway": "172.19.0.1" }]);
         let network = json!({ "Name": "web", "IPAM": { "Config": config } });
-        let proxy = Container(json!({
+        let proxy = ComposeContainer(typed(&json!({
             "Name": "/edge",
             "State": { "Running": true },
             "HostConfig": { "PortBindings": { "80/tcp": [] } },
             "NetworkSettings": { "Networks": { "web": { "IPAddress": "172.19.0.2" } } },
-        }));
+        })));
+        let network = typed(&network);
         let bridge = SharedBridge { network: &network, members: &[&proxy] };
 
         assert_eq!(

@@ -5,13 +5,15 @@
 //! if something else uses it.
 
 use ipnet::IpNet;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::{Context, Objects};
 use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored as _},
 };
+use skep_docker_client as docker;
+use skep_docker_client::IpamConfig;
 use skep_objects::{
     labels::COMPOSE_PROJECT,
     network::subnets::{self, is_within, overlap},
@@ -22,33 +24,29 @@ use skep_proto::{
 };
 use skep_records::Typed as _;
 
-use super::{
-    container::{Container, items, text},
-    differences::Difference,
-    machine::Machine,
-    refusal,
-};
+use super::{container::ComposeContainer, differences::Difference, machine::Machine, refusal};
 use crate::stack::messages::Messages;
 
 const BRIDGE_NAME_OPTION: &str = "com.docker.network.bridge.name";
 
-/// Reads the subnets of a local network, which is what `docker network inspect` prints.
-pub fn of_bridge(bridge: &Value) -> Vec<Subnet> {
-    let subnet = |config: &Value| Subnet {
+/// Reads the subnets of a local network.
+pub fn of_bridge(bridge: &docker::Network) -> Vec<Subnet> {
+    let subnet = |config: &IpamConfig| Subnet {
         // A swarm allows no dots in the name.
-        network: text(&bridge["Name"]).replace('.', "-"),
-        subnet: text(&config["Subnet"]).to_owned(),
+        network: bridge.name.replace('.', "-"),
+        subnet: config.subnet.clone(),
         // Older engines add the prefix length to an IPv6 gateway.
-        gateway: text(&config["Gateway"]).split('/').next().unwrap_or_default().to_owned(),
-        range: text(&config["IPRange"]).to_owned(),
+        gateway: config.gateway.split('/').next().unwrap_or_default().to_owned(),
+        range: config.ip_range.clone(),
     };
-    let all = items(&bridge["IPAM"]["Config"]).iter().map(subnet);
+    let all = bridge.ipam.config.iter().map(subnet);
     all.filter(|it| it.subnet.parse::<IpNet>().is_ok()).collect()
 }
 
 /// Returns a subnet as an item of `IPAM.Config` in Docker's API.
-pub fn to_config(subnet: &Subnet) -> Value {
-    json!({ "Subnet": subnet.subnet, "Gateway": subnet.gateway, "IPRange": subnet.range })
+pub fn to_config(subnet: &Subnet) -> IpamConfig {
+    let Subnet { subnet, gateway, range, .. } = subnet.clone();
+    IpamConfig { subnet, gateway, ip_range: range, ..Default::default() }
 }
 
 /// A range that the swarm or one of its machines uses.
@@ -94,10 +92,10 @@ impl UsedRanges {
         if let Some(here) = machine
             && let Some(report) = reports.iter_mut().find(|it| it.node_id == here.node.id)
         {
-            let local = here.engine.read("networks").await?;
-            let named = items(&local).iter().map(|it| text(&it["Options"][BRIDGE_NAME_OPTION]));
-            let named = Vec::from_iter(named.filter(|name| !name.is_empty()));
-            report.routes.retain(|it| !it.is_bridge_of_engine && !named.contains(&&*it.interface));
+            let local = here.engine.networks(&Value::Null).await?;
+            let named =
+                Vec::from_iter(local.iter().filter_map(|it| it.options.get(BRIDGE_NAME_OPTION)));
+            report.routes.retain(|it| !it.is_bridge_of_engine && !named.contains(&&it.interface));
         }
         if reports.is_empty() {
             return Ok(UsedRanges { networks, ranges });
@@ -120,12 +118,11 @@ impl UsedRanges {
 
     /// Adds the local networks of this machine, apart from those of the project.
     async fn add_bridges(&mut self, machine: &Machine, stack: &str) -> Result<(), Failure> {
-        let all = machine.engine.read("networks").await?;
-        let is_other =
-            |it: &&Value| it["Scope"] == "local" && it["Labels"][COMPOSE_PROJECT] != stack;
-        for Subnet { network, subnet, .. } in
-            items(&all).iter().filter(is_other).flat_map(of_bridge)
-        {
+        let all = machine.engine.networks(&Value::Null).await?;
+        let is_other = |it: &&docker::Network| {
+            it.is_local() && it.labels.get(COMPOSE_PROJECT).is_none_or(|it| it != stack)
+        };
+        for Subnet { network, subnet, .. } in all.iter().filter(is_other).flat_map(of_bridge) {
             let user = format!("the network {network} on {}", machine.hostname());
             self.ranges.extend(subnet.parse().map(|range| UsedRange {
                 range,
@@ -224,9 +221,12 @@ impl LostSubnets {
 
 /// Lists the containers whose settings name the gateway of a bridge, which is the machine's own
 /// address. That of an overlay network is not.
-pub(super) fn users_of_gateways(containers: &[Container], subnets: &[Subnet]) -> Vec<Difference> {
-    let difference = |container: &Container| {
-        let hosts = items(&container.0["HostConfig"]["ExtraHosts"]).iter().map(text);
+pub(super) fn users_of_gateways(
+    containers: &[ComposeContainer],
+    subnets: &[Subnet],
+) -> Vec<Difference> {
+    let difference = |container: &ComposeContainer| {
+        let hosts = container.host_config.extra_hosts.iter().map(String::as_str);
         let texts = container.variables().map(|(_, value)| value).chain(container.command());
         let words = Vec::from_iter(
             texts.chain(hosts).flat_map(|it| it.split(|c: char| !c.is_ascii_digit() && c != '.')),
@@ -243,13 +243,16 @@ pub(super) fn users_of_gateways(containers: &[Container], subnets: &[Subnet]) ->
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+    use skep_docker_client::typed;
+
     use skep_proto::swarmkit::{Annotations, IpamConfig, IpamOptions};
 
     use super::*;
 
     fn kept() -> Vec<Subnet> {
         let config = json!([{ "Subnet": "172.18.0.0/16", "Gateway": "172.18.0.1" }]);
-        of_bridge(&json!({ "Name": "shop_default", "IPAM": { "Config": config } }))
+        of_bridge(&typed(&json!({ "Name": "shop_default", "IPAM": { "Config": config } })))
     }
 
     fn spec(subnets: &[&str]) -> NetworkSpec {
@@ -308,7 +311,7 @@ mod tests {
     #[test]
     fn a_setting_with_the_gateway_is_a_difference() {
         for (variable, count) in [("DB=172.18.0.1:5432", 1), ("DB=172.18.0.10", 0)] {
-            let container = Container(json!({ "Config": { "Env": [variable] } }));
+            let container = ComposeContainer(typed(&json!({ "Config": { "Env": [variable] } })));
             assert_eq!(users_of_gateways(&[container], &kept()).len(), count, "{variable}");
         }
     }

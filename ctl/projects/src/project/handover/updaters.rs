@@ -2,10 +2,7 @@
 //! names its image by a digest, so they find no update for it. If they do replace its container,
 //! Skep starts another one beside theirs.
 
-use super::{
-    container::{Container, text},
-    differences::Difference,
-};
+use super::{container::ComposeContainer, differences::Difference};
 
 /// The labels in which an image has its own name.
 const NAME_LABELS: [&str; 3] =
@@ -35,7 +32,7 @@ struct Updater {
     /// The label that turns it on or off for a container.
     switch: Option<&'static str>,
     /// Reads from its settings which containers it replaces.
-    reach: fn(&Container) -> Reach,
+    reach: fn(&ComposeContainer) -> Reach,
 }
 
 enum Reach {
@@ -81,9 +78,9 @@ const UPDATERS: [Updater; 4] = [
 ];
 
 /// Lists the updaters among `all` containers of a machine that replace those of the `project`.
-pub fn differences(all: &[Container], project: &[Container]) -> Vec<Difference> {
+pub fn differences(all: &[ComposeContainer], project: &[ComposeContainer]) -> Vec<Difference> {
     let running = Vec::from_iter(all.iter().filter(|container| container.is_running()));
-    let kind_of = |program: &Container| UPDATERS.iter().position(|kind| kind.is(program));
+    let kind_of = |program: &ComposeContainer| UPDATERS.iter().position(|kind| kind.is(program));
 
     let mut found = Vec::new();
     for (index, updater) in UPDATERS.iter().enumerate() {
@@ -92,7 +89,8 @@ pub fn differences(all: &[Container], project: &[Container]) -> Vec<Difference> 
         if programs.is_empty() {
             // A container with the switch on shows that an updater is meant to run, whatever its
             // name. Programs that only read usually have the socket read-only.
-            let may_write = |it: &&&Container| it.socket_mount().is_some_and(|it| it["RW"] == true);
+            let may_write =
+                |it: &&&ComposeContainer| it.socket_mount().is_some_and(|it| it.is_writable);
             let unknown = running.iter().filter(may_write).filter(|it| kind_of(it).is_none());
             let unknown = unknown.filter(|it| !has_name(it, &READERS));
             programs.extend(unknown.map(|it| (*it, Reach::Enabled)));
@@ -105,7 +103,7 @@ pub fn differences(all: &[Container], project: &[Container]) -> Vec<Difference> 
 }
 
 impl Updater {
-    fn is(&self, program: &Container) -> bool {
+    fn is(&self, program: &ComposeContainer) -> bool {
         let has_variable = |mark: &&str| program.variables().any(|it| it.0.starts_with(mark));
         has_name(program, self.names)
             || self.marks.iter().any(|mark| has_variable(mark) || program.label(mark) == "true")
@@ -113,15 +111,16 @@ impl Updater {
 
     fn difference(
         &self,
-        program: &Container,
+        program: &ComposeContainer,
         reach: &Reach,
-        all: &[Container],
-        project: &[Container],
+        all: &[ComposeContainer],
+        project: &[ComposeContainer],
     ) -> Option<Difference> {
         // An updater whose arguments name containers leaves the others alone.
-        let is_named = |it: &Container| program.command().skip(1).any(|word| word == it.name());
+        let is_named =
+            |it: &ComposeContainer| program.command().skip(1).any(|word| word == it.name());
         let has_list = all.iter().any(is_named);
-        let is_replaced = |container: &&Container| {
+        let is_replaced = |container: &&ComposeContainer| {
             let switch = self.switch.map_or("", |label| container.label(label)).to_lowercase();
             let is_reached = match reach {
                 Reach::Nothing => false,
@@ -130,7 +129,8 @@ impl Updater {
             };
             is_reached && (!has_list || is_named(container))
         };
-        let mut keys = Vec::from_iter(project.iter().filter(is_replaced).map(Container::key));
+        let mut keys =
+            Vec::from_iter(project.iter().filter(is_replaced).map(ComposeContainer::key));
         keys.sort_unstable();
         keys.dedup();
         if keys.is_empty() {
@@ -154,7 +154,7 @@ impl Updater {
 }
 
 /// Whether a container has Docker's socket, or the address of a proxy for it.
-fn reaches_engine(container: &Container) -> bool {
+fn reaches_engine(container: &ComposeContainer) -> bool {
     let is_address = |name: &str| {
         ["DOCKER_HOST", "DOCKER_SOCKETS"].contains(&name)
             || name.starts_with("WUD_WATCHER_") && name.ends_with("_HOST")
@@ -165,16 +165,16 @@ fn reaches_engine(container: &Container) -> bool {
 }
 
 /// Whether the name of a container's image or program has one of these parts.
-fn has_name(container: &Container, parts: &[&str]) -> bool {
-    let image = container.image_name().split('@').next().unwrap_or_default();
-    let program = text(&container.0["Path"]);
+fn has_name(container: &ComposeContainer, parts: &[&str]) -> bool {
+    let image = container.config.image.split('@').next().unwrap_or_default();
+    let program = container.path.as_str();
     let names = [image, program].into_iter().chain(NAME_LABELS.map(|it| container.label(it)));
     let mut names = names.filter_map(|name| name.rsplit('/').next()?.split(':').next());
     names.any(|name| parts.iter().any(|part| name.to_lowercase().contains(part)))
 }
 
 /// Whether a program has a setting on, by its variable or by one of its options.
-fn is_on(program: &Container, variable: &str, options: &[&str]) -> bool {
+fn is_on(program: &ComposeContainer, variable: &str, options: &[&str]) -> bool {
     let is_true = |value: &str| value == "1" || value.eq_ignore_ascii_case("true");
     program.variables().any(|(name, value)| name == variable && is_true(value))
         || program.command().any(|word| {
@@ -183,7 +183,7 @@ fn is_on(program: &Container, variable: &str, options: &[&str]) -> bool {
         })
 }
 
-fn reach_of_watchtower(program: &Container) -> Reach {
+fn reach_of_watchtower(program: &ComposeContainer) -> Reach {
     if is_on(program, "WATCHTOWER_MONITOR_ONLY", &["--monitor-only", "-m"]) {
         Reach::Nothing
     } else if is_on(program, "WATCHTOWER_LABEL_ENABLE", &["--label-enable", "-e"]) {
@@ -194,7 +194,7 @@ fn reach_of_watchtower(program: &Container) -> Reach {
 }
 
 /// What's Up Docker replaces containers only with the trigger `docker` or `dockercompose`.
-fn reach_of_wud(program: &Container) -> Reach {
+fn reach_of_wud(program: &ComposeContainer) -> Reach {
     let is_opt_in = |(name, value): (&str, &str)| {
         name.ends_with("_WATCHBYDEFAULT") && value.eq_ignore_ascii_case("false")
     };
@@ -210,6 +210,7 @@ fn reach_of_wud(program: &Container) -> Reach {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_docker_client::typed;
 
     use super::*;
 
@@ -218,7 +219,7 @@ mod tests {
 
     /// Builds a container from words: its image, `rw` or `ro` for the socket, variables in
     /// capitals, labels with dots, and arguments.
-    fn container(name: &str, words: &str) -> Container {
+    fn container(name: &str, words: &str) -> ComposeContainer {
         let mut words = words.split_whitespace();
         let mut config = json!({ "Image": words.next(), "Entrypoint": ["/app"], "Labels": {} });
         let (mut mounts, mut variables, mut arguments) = (Vec::new(), Vec::new(), Vec::new());
@@ -234,7 +235,9 @@ mod tests {
         }
         (config["Env"], config["Cmd"]) = (json!(variables), json!(arguments));
         let state = json!({ "Running": true });
-        Container(json!({ "Name": name, "Config": config, "Mounts": mounts, "State": state }))
+        ComposeContainer(typed(
+            &json!({ "Name": name, "Config": config, "Mounts": mounts, "State": state }),
+        ))
     }
 
     #[test]

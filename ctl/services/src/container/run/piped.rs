@@ -7,9 +7,9 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{FileType, fstat},
 };
-use serde_json::Value;
 use skep_client::containers::{self, IMAGE_COMMAND_QUERY};
 use skep_ctl_base::errors::{Failure, one_line};
+use skep_docker_types::StateAnswer;
 use skep_objects::task::status_error;
 use skep_proto::{
     skep::{
@@ -74,7 +74,7 @@ pub async fn run(
     let container = find(connection, &task.id).await?.container;
     let query = IMAGE_COMMAND_QUERY.to_owned();
     let call = ContainerCall { query, ..ContainerCall::new(&task.id, ContainerOperation::State) };
-    let image: Value = match containers::ask(&backend, call).await {
+    let image: StateAnswer = match containers::ask(&backend, call).await {
         Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
         Err(status) => return Ok(Outcome::Impossible(one_line(status.message()))),
     };
@@ -97,13 +97,12 @@ pub async fn run(
 
 /// Returns the command line that the container would run. An entrypoint that replaces another one
 /// drops that one's arguments.
-fn command_line(options: &OneOffOptions, spec: &ContainerSpec, image: &Value) -> Vec<String> {
-    let words = |field: &str| serde_json::from_value(image[field].clone()).unwrap_or_default();
+fn command_line(options: &OneOffOptions, spec: &ContainerSpec, image: &StateAnswer) -> Vec<String> {
     let (entrypoint, arguments): (Vec<String>, Vec<String>) = match &options.entrypoint {
         Some(given) => (given.words.clone(), Vec::new()),
         None if !spec.command.is_empty() => (spec.command.clone(), spec.args.clone()),
-        None if !spec.args.is_empty() => (words("ImageEntrypoint"), spec.args.clone()),
-        None => (words("ImageEntrypoint"), words("ImageCmd")),
+        None if !spec.args.is_empty() => (image.image_entrypoint.clone(), spec.args.clone()),
+        None => (image.image_entrypoint.clone(), image.image_cmd.clone()),
     };
     let arguments = if options.command.is_empty() { &arguments } else { &options.command };
     [&entrypoint[..], arguments].concat()
@@ -135,7 +134,10 @@ mod tests {
                 args: words(spec_args),
                 ..Default::default()
             };
-            assert_eq!(command_line(&options, &spec, &image).join(" "), expected);
+            assert_eq!(
+                command_line(&options, &spec, &skep_docker_types::typed(&image)).join(" "),
+                expected
+            );
         }
     }
 }

@@ -5,6 +5,7 @@ use http::{Method, StatusCode, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message as _;
 use serde_json::{Value, json};
+use skep_docker_client::{Engine, typed};
 use skep_objects::task::holder::{HELD_BY_LABEL, RUN_MOUNT};
 use skep_proto::{reason::Reason, swarmkit::Service};
 use tempfile::TempDir;
@@ -12,7 +13,7 @@ use tokio::net::UnixListener;
 use tonic::Status;
 
 use super::{ask, manager::Manager};
-use crate::server::{Server, engine::Engine, error::ApiError};
+use crate::server::{Server, error::ApiError};
 
 #[tokio::test]
 async fn a_service_is_found_by_a_unique_prefix_of_its_id_but_not_by_an_empty_one() {
@@ -71,7 +72,10 @@ async fn a_command_for_a_task_reaches_its_container_and_never_a_holder() {
         (holder("busy"), Ok("real")),
         (holder("idle"), Err(StatusCode::CONFLICT)),
     ] {
-        let found = Engine::new(&socket).working_container(&container).await;
+        let found = Engine::new(&socket)
+            .working_container(&typed(&container))
+            .await
+            .map_err(ApiError::from);
         assert_eq!(found.as_deref().map_err(ApiError::status), expected, "{container}");
     }
 }

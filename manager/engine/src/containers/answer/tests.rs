@@ -48,7 +48,7 @@ fn answerer(fake: &FakeEngine) -> Answerer {
         machine: Arc::new(Machine::new()),
         stops: Stops::new(engine.clone()),
         access: ContainerAccess::All,
-        engine,
+        engine: PairedEngine::new(engine.socket()),
     }
 }
 
@@ -70,7 +70,7 @@ async fn a_holder_answers_for_the_streams_of_its_task_and_the_real_container_for
         let reached = answerer(&fake).container(&call, &id(HOLDER)).await;
 
         assert_eq!(
-            reached.map(|container| container["Id"].clone()).map_err(|status| status.code()),
+            reached.map(|container| json!(container.id)).map_err(|status| status.code()),
             expected.map(|container| json!(id(container))),
             "{operation:?} {has_real_container}"
         );

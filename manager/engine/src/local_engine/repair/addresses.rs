@@ -4,9 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde_json::{Map, Value};
 use skep_agent::Remote;
+use skep_docker_client::{RemoteManager, SwarmInfo};
 use skep_node::{address::AddressState, config::ip_of, node::Node};
-
-use crate::local_engine::step::{EngineSwarm, RemoteManager};
 
 /// The fields of `docker-state.json` that have an IP address, with or without a port.
 const FIELDS: [&str; 5] = ["LocalAddr", "RemoteAddr", "ListenAddr", ADVERTISED, "DataPathAddr"];
@@ -33,12 +32,12 @@ impl Addresses {
 
     /// Whether the running engine has to restart to get them. Its list of managers differs for a
     /// moment after every change, so that counts only `with_managers`.
-    pub fn differ(&self, engine: &EngineSwarm, with_managers: bool) -> bool {
+    pub fn differ(&self, engine: &SwarmInfo, with_managers: bool) -> bool {
         let is_known = |remote: &RemoteManager| {
             self.is_local(&remote.node_id, &remote.addr)
                 || self.managers.iter().any(|manager| manager.addr == remote.addr)
         };
-        let mut remotes = engine.remote_managers.iter().flatten().peekable();
+        let mut remotes = engine.remote_managers.iter().peekable();
         let knows_no_manager = remotes.peek().is_some() && !remotes.any(is_known);
         self.is_former(&engine.node_addr) || (with_managers && knows_no_manager)
     }

@@ -12,13 +12,14 @@ mod files;
 use std::{path::Path, time::Duration};
 
 use skep_ca::{Identity, Role, certificate::Certificate};
+use skep_docker_client::Info;
 use skep_node::{address::AddressState, node::Node};
 use skep_proto::swarmkit::{self, node_status::State};
 use tokio::time::Instant;
 use tracing::warn;
 
 use self::{addresses::Addresses, files::EngineFiles};
-use super::{Problem, step::EngineInfo, unit};
+use super::{Problem, unit};
 
 /// Restarts for one fault. The second is for an engine that has overwritten a file as it stopped.
 const RESTARTS_MAX: u32 = 2;
@@ -48,7 +49,7 @@ pub enum Restart {
 }
 
 impl Restart {
-    fn is_allowed(self, engine: &EngineInfo) -> bool {
+    fn is_allowed(self, engine: &Info) -> bool {
         match self {
             Restart::Never => false,
             Restart::WithoutContainers => engine.containers_running + engine.containers_paused == 0,
@@ -73,7 +74,7 @@ impl Repair {
         node: &Node,
         address: &AddressState,
         socket: &Path,
-        engine: &EngineInfo,
+        engine: &Info,
         restart: Restart,
     ) -> Result<bool, Problem> {
         let files = EngineFiles::new(&engine.docker_root_dir);
@@ -122,7 +123,7 @@ impl Repair {
     fn date_fault(
         &self,
         node: &Node,
-        engine: &EngineInfo,
+        engine: &Info,
         certificate: &Certificate,
         identity: Identity,
     ) -> Option<Fault> {
@@ -140,7 +141,7 @@ impl Repair {
 /// Returns the engine's certificate and identity, if the engine is a worker in this node's swarm.
 async fn own_certificate(
     node: &Node,
-    engine: &EngineInfo,
+    engine: &Info,
     files: &EngineFiles,
 ) -> Option<(Certificate, Identity)> {
     if engine.swarm.is_inactive() {

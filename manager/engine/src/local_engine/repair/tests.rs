@@ -11,6 +11,7 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_ca::{Identity, NodeKey, Role, RootCa, root::LEAF_LIFETIME_DEFAULT};
+use skep_docker_client::Info;
 use skep_node::{
     address::AddressState,
     daemon::{Daemon, InitOptions},
@@ -24,7 +25,6 @@ use crate::local_engine::{
     addresses::STATE_FILE,
     follower::Follower,
     pair::ENGINE_KEY,
-    step::EngineInfo,
     systemd::{Systemd, count_calls},
     tests::FakeEngine,
 };
@@ -72,20 +72,20 @@ impl Machine {
         self.write(ENGINE_KEY, &key.to_pem());
     }
 
-    fn engine_in_state(&self, state: &str) -> EngineInfo {
-        let mut info = EngineInfo { docker_root_dir: self.path(""), ..Default::default() };
+    fn engine_in_state(&self, state: &str) -> Info {
+        let mut info = Info { docker_root_dir: self.path(""), ..Default::default() };
         info.swarm.local_node_state = state.into();
         info
     }
 
-    fn engine_at_former_address(&self, containers_running: u64) -> EngineInfo {
-        let mut info = EngineInfo { containers_running, ..self.engine_in_state("active") };
+    fn engine_at_former_address(&self, containers_running: u64) -> Info {
+        let mut info = Info { containers_running, ..self.engine_in_state("active") };
         info.swarm.node_addr = FORMER_IP.to_string();
         info
     }
 
     /// Returns whether the engine was restarted.
-    async fn repair(&mut self, info: &EngineInfo) -> Result<bool, Problem> {
+    async fn repair(&mut self, info: &Info) -> Result<bool, Problem> {
         let address = AddressState {
             current: Some(Ipv4Addr::LOCALHOST.into()),
             former: vec![FORMER_IP.into()],
@@ -185,7 +185,7 @@ fn containers_are_restarted_only_on_request() {
         (Restart::Requested, 1, 0, true),
         (Restart::Never, 0, 0, false),
     ] {
-        let engine = EngineInfo { containers_running, containers_paused, ..Default::default() };
+        let engine = Info { containers_running, containers_paused, ..Default::default() };
         assert_eq!(restart.is_allowed(&engine), expected, "{restart:?} {engine:?}");
     }
 }

@@ -17,7 +17,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use serde_json::Value;
+use skep_docker_client::Container;
 use skep_host::spawn_blocking;
 use skep_proto::skep::{NodeReport, SiteCheck, SiteFailure, site_failure::Fault};
 use tokio::{
@@ -40,7 +40,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 #[derive(Clone)]
 pub struct Target {
     /// The engine's description. It is kept, so that a request costs the engine nothing.
-    pub container: Arc<Value>,
+    pub container: Arc<Container>,
     pub ports: Ports,
     /// Whether the daemon has the engine's addresses. In a container, it may have its own.
     pub is_on_this_machine: bool,
@@ -98,7 +98,7 @@ impl SiteChecks {
     pub fn has_target(&self, container_id: &str, ports: Ports) -> bool {
         let state = self.state.lock();
         let target = state.target.as_ref();
-        target.is_some_and(|target| target.container["Id"] == container_id && target.ports == ports)
+        target.is_some_and(|target| target.container.id == container_id && target.ports == ports)
     }
 
     /// Sets the proxy to check. Without a target, nothing is requested or reported.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use skep_client::demux::Demux;
-use skep_engine_api::server::engine::{get, post, take_hijacked};
+use skep_docker_client::{Engine, Method};
 use skep_proto::swarmkit::LogStream;
 use skep_restic::Progress;
 use tokio::{
@@ -21,10 +21,7 @@ use tokio::{
 use tonic::Status;
 
 use super::Done;
-use crate::volumes::{
-    docker::{Docker, failed},
-    streams::disk_error,
-};
+use crate::volumes::streams::disk_error;
 
 /// Defines `run`, which fails if any command of a pipe fails. Debian's `sh` cannot do that.
 const RUN_WITH_PIPES: &str = r#"run() {
@@ -77,20 +74,20 @@ pub fn shell(script: &str, command: &str) -> Vec<String> {
 }
 
 pub async fn run(
-    docker: &Docker,
+    docker: &Engine,
     container_id: &str,
     words: &[String],
     stdout: impl AsyncWrite + Unpin,
     progress: &Progress,
 ) -> Done<Exit> {
     let options = json!({ "Cmd": words, "AttachStdout": true, "AttachStderr": true });
-    let create = post(&format!("/containers/{container_id}/exec"), &options);
-    let exec = docker.0.ask(create).await.map_err(failed)?;
-    let id = exec["Id"].as_str().unwrap_or_default();
-    let start = post(&format!("/exec/{id}/start"), &json!({}));
-    let mut response = docker.0.pass(start).await.map_err(failed)?;
-    let upgrade = take_hijacked(&mut response).ok_or_else(|| broke_off("it did not start"))?;
-    let frames = TokioIo::new(upgrade.await.map_err(broke_off)?);
+    let id = &docker.create(&format!("/containers/{container_id}/exec"), &options).await?;
+    // hyper hands out the raw connection only after an upgrade.
+    let upgrade = [("connection", "Upgrade"), ("upgrade", "tcp")];
+    let response =
+        docker.open(Method::POST, &format!("/exec/{id}/start"), &json!({}), &upgrade).await?;
+    let frames = hyper::upgrade::on(response).await.map_err(|_| broke_off("it did not start"))?;
+    let frames = TokioIo::new(frames);
     let stderr = demultiplex(frames, stdout, progress).await?;
     Ok(Exit { code: exit_code(docker, id).await?, output: one_line(&stderr) })
 }
@@ -138,10 +135,9 @@ async fn demultiplex(
     Ok(stderr)
 }
 
-async fn exit_code(docker: &Docker, id: &str) -> Done<i64> {
+async fn exit_code(docker: &Engine, id: &str) -> Done<i64> {
     for _ in 0..EXIT_ATTEMPTS {
-        let exec = docker.0.ask(get(&format!("/exec/{id}/json"))).await.map_err(failed)?;
-        if let Some(code) = exec["ExitCode"].as_i64().filter(|_| exec["Running"] == false) {
+        if let Some(code) = docker.exec(id).await?.final_code() {
             return Ok(code);
         }
         sleep(EXIT_INTERVAL).await;

@@ -48,7 +48,7 @@ impl Volumes {
             folders.extend(self.folder(name).await.ok());
         }
         if folders.is_empty() {
-            folders.extend(self.docker.info().await?["DockerRootDir"].as_str().map(PathBuf::from));
+            folders.push(self.docker.info().await?.docker_root_dir);
         }
         let compare = move || {
             let device = repository.metadata()?.dev();

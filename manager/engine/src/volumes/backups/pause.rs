@@ -92,7 +92,7 @@ impl Volumes {
         let limit = Duration::from_millis(command.pause_limit_millis.min(u32::MAX.into()));
         let writers = self.writers(&parts).await?;
         let has_writers = !writers.is_empty();
-        let pause = Pause::begin(&self.docker.0, Vec::from_iter(writers), limit).await?;
+        let pause = Pause::begin(&self.docker, Vec::from_iter(writers), limit).await?;
         let read = tokio::select! {
             read = self.read_last_changes(&parts, |id| pause.keeps_frozen(id), &cancelled) => Some(read),
             () = pause.expired() => None,
@@ -161,8 +161,8 @@ impl Volumes {
     async fn writers(&self, parts: &[Part]) -> Done<BTreeSet<String>> {
         let mut ids = BTreeSet::new();
         for part in parts {
-            for container in self.docker.containers(&part.name).await? {
-                let mut mounts = container.mounts.iter().flatten();
+            for container in self.users_of(&part.name).await? {
+                let mut mounts = container.mounts.iter();
                 // For a host path, the list has only writers.
                 let writes = !skep_objects::backups::data_names::is_volume(&part.name)
                     || mounts.any(|mount| mount.is_writable && mount.name == part.name);

@@ -8,7 +8,9 @@ use tonic::Status;
 
 use super::{Done, OpenFolder, details, refused};
 use crate::volumes::{
-    Volumes, marks,
+    Volumes,
+    docker::LocalVolume as _,
+    marks,
     streams::blocking,
     transfers::{Incoming, lost},
 };

@@ -2,6 +2,7 @@
 
 use std::{fs::File, io, path::Path, time::Duration};
 
+use serde_json::json;
 use skep_folder_copy::is_full;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -58,7 +59,7 @@ impl KeptVolumes {
                 continue;
             };
             if blocking(move || is_full(&disk)).await.unwrap_or(false)
-                && !unit::is_stopped(self.docker.0.socket()).await
+                && !unit::is_stopped(self.docker.socket()).await
             {
                 self.make_room().await;
             }
@@ -94,7 +95,8 @@ impl KeptVolumes {
     async fn delete(&self, kept: Kept, reason: &str) -> Result<(), Status> {
         let held = self.hold(kept).await?;
         let Kept { name, description, .. } = held.kept.clone();
-        if let Some(container) = self.docker.containers(&name).await?.first() {
+        if let Some(container) = self.docker.containers(&json!({ "volume": [name] })).await?.first()
+        {
             return Err(Status::failed_precondition(format!(
                 "container {} uses the kept data in {name}; remove it first",
                 container.name()
@@ -102,7 +104,7 @@ impl KeptVolumes {
         }
         let _held =
             blocking(move || folders::mark_deleted(&held.kept.folder).map(|()| held)).await?;
-        self.docker.delete(&format!("/volumes/{name}")).await?;
+        self.docker.remove_volume(&name).await?;
         if let Some(description) = description {
             info!(volume = description.volume, id = description.id, reason, "deleted kept data");
         }

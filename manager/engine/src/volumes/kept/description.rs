@@ -3,10 +3,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
+use skep_docker_client::{Labels, Volume};
 use skep_objects::labels::{COMPOSE_PROJECT, STACK};
 use skep_proto::{prost_types::Timestamp, skep::KeptData};
-
-use crate::volumes::docker::{Labels, Volume};
 
 /// How long data is kept. A week is long enough to notice a mistake after a weekend or a holiday.
 const KEEP_MILLIS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -28,7 +27,7 @@ impl Description {
         Description {
             id: format!("{:08x}", rand::random::<u32>()),
             volume: volume.name.clone(),
-            labels: volume.labels.clone().unwrap_or_default(),
+            labels: volume.labels.clone(),
             kept_at_millis: now_millis(),
             replaced_by,
         }

@@ -17,17 +17,21 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use serde_json::Value;
+use skep_docker_client::{Engine, Volume};
 use skep_folder_copy::{Size, is_full, measure};
 use skep_proto::skep::KeptData;
 use tokio::time::Instant;
 use tonic::Status;
 
-pub use self::description::Description;
 use self::description::now_millis;
 use super::{
-    docker::{Docker, Volume, generate_name, is_generated_name},
+    docker::{generate_name, is_generated_name},
     streams::blocking,
 };
+use crate::volumes::docker::LocalVolume as _;
+
+pub use self::description::Description;
 
 const PREFIX: &str = "skep-kept-";
 /// The label that tells people whose data a kept volume holds. No code reads it, because a power
@@ -90,7 +94,7 @@ struct State {
 /// The kept volumes of this node. Cheap to clone.
 #[derive(Clone)]
 pub struct KeptVolumes {
-    docker: Docker,
+    docker: Engine,
     state: Arc<Mutex<State>>,
     /// Keeps two callers from each deleting data for the same lack of room.
     making_room: Arc<tokio::sync::Mutex<()>>,
@@ -99,14 +103,14 @@ pub struct KeptVolumes {
 }
 
 impl KeptVolumes {
-    pub fn new(docker: Docker) -> KeptVolumes {
+    pub fn new(docker: Engine) -> KeptVolumes {
         let (state, making_room, has_data) = Default::default();
         KeptVolumes { docker, state, making_room, has_data }
     }
 
     /// Lists all kept volumes: the leftovers first, and then the others from the oldest on.
     pub async fn list(&self) -> Result<Vec<Kept>, Status> {
-        let volumes = self.docker.volumes().await?;
+        let volumes = self.docker.volumes(&Value::Null).await?;
         self.among(&volumes).await
     }
 
@@ -172,7 +176,7 @@ impl KeptVolumes {
         let name = generate_name(PREFIX);
         let lease = self.lease(&name).ok_or_else(|| busy(&name))?;
         let labels = [(LABEL.to_owned(), volume.to_owned())].into();
-        let folder = self.docker.create(&name, &labels).await?.folder()?.to_owned();
+        let folder = self.docker.create_volume(&name, &labels).await?.folder()?.to_owned();
         Ok(Held { kept: Kept { name, folder, description: None }, _lease: lease })
     }
 

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use skep_proto::skep::{NodeReport, VolumeCommand, VolumeReport, volume_command::Action};
 use tempfile::TempDir;
 use tokio::sync::watch;

@@ -7,15 +7,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde_json::Value;
-use skep_engine_api::server::engine::{Engine, get};
+use skep_docker_client::{Container, Engine};
 use tokio::time::{Instant, sleep};
 
 use super::freezer::Freezer;
 
-/// The engine's defaults for a health check that sets no interval or number of retries.
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
-const DEFAULT_RETRIES: u64 = 3;
 /// The time between the choice and the freeze, and between the limit and the thaw.
 const MARGIN: Duration = Duration::from_millis(500);
 /// How long the choice of a pause method waits for a health check that is due, in addition to the
@@ -45,14 +41,12 @@ pub async fn choose(engine: &Engine, ids: &[String], limit: Duration) -> Vec<Pau
         let (mut chosen, mut must_wait) = (Vec::new(), false);
         for id in ids {
             // The engine's pause reports why a container cannot be inspected.
-            let container =
-                engine.ask(get(&format!("/containers/{id}/json"))).await.unwrap_or_default();
+            let container = engine.container(id).await.unwrap_or_default();
             let method = method(&container, limit, Timestamp::now());
-            let process_id = container["State"]["Pid"].as_u64().unwrap_or(0);
             must_wait |= method == Method::FreezerAfterNextCheck;
 
             let freezer = if method == Method::Freezer {
-                Freezer::of_container(id, process_id)
+                Freezer::of_container(id, container.state.pid.into())
             } else {
                 None
             };
@@ -66,24 +60,19 @@ pub async fn choose(engine: &Engine, ids: &[String], limit: Duration) -> Vec<Pau
 }
 
 /// Chooses the freezer only if the engine cannot count enough failed checks within the limit.
-fn method(container: &Value, limit: Duration, now: Timestamp) -> Method {
-    let (health, settings) = (&container["State"]["Health"], &container["Config"]["Healthcheck"]);
+fn method(container: &Container, limit: Duration, now: Timestamp) -> Method {
     // Without a health check, the engine's pause costs nothing.
-    if health["Status"] != "healthy" {
+    let Some(health) = container.state.health.as_ref().filter(|it| it.status == "healthy") else {
         return Method::Engine;
-    }
+    };
 
-    let positive = |value: &Value| value.as_u64().filter(|number| *number > 0);
-    let interval = positive(&settings["Interval"]).map_or(DEFAULT_INTERVAL, Duration::from_nanos);
-    let retries = positive(&settings["Retries"]).unwrap_or(DEFAULT_RETRIES);
-    let failures = health["FailingStreak"].as_u64().unwrap_or(0);
-    let spare_failures = retries.saturating_sub(failures.saturating_add(1));
-    let after_first_failure =
-        interval.saturating_mul(spare_failures.try_into().unwrap_or(u32::MAX));
+    let (interval, retries) =
+        (container.config.healthcheck.interval(), container.config.healthcheck.retries());
+    let spare_failures = retries.saturating_sub(health.failing_streak.saturating_add(1));
+    let after_first_failure = interval.saturating_mul(spare_failures);
 
     // A check begins one interval after the end of the last one.
-    let last_check = health["Log"].as_array().and_then(|log| log.last());
-    let ended_at = last_check.and_then(|check| check["End"].as_str()?.parse::<Timestamp>().ok());
+    let ended_at = health.log.last().and_then(|check| check.end.parse::<Timestamp>().ok());
     let since_check = ended_at.and_then(|at| Duration::try_from(now.duration_since(at)).ok());
     let until_check = interval.saturating_sub(since_check.unwrap_or(interval));
 
@@ -101,6 +90,7 @@ fn method(container: &Value, limit: Duration, now: Timestamp) -> Method {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_docker_client::typed;
     use tokio::time::timeout;
 
     use super::*;
@@ -124,7 +114,11 @@ mod tests {
             });
 
             let now = ended_at + Duration::from_secs(since_check);
-            assert_eq!(method(&container, Duration::from_secs(5), now), expected, "{container}");
+            assert_eq!(
+                method(&typed(&container), Duration::from_secs(5), now),
+                expected,
+                "{container}"
+            );
         }
     }
 

@@ -17,7 +17,7 @@ use std::{
 use futures::future::join_all;
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
-use skep_engine_api::server::engine::{Engine, get, post};
+use skep_docker_client::Engine;
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
@@ -27,11 +27,7 @@ use tonic::Status;
 use tracing::warn;
 
 use self::{freezer::Freezer, method::Paused};
-use super::{
-    Volumes,
-    docker::{failed, generate_name},
-    streams::blocking,
-};
+use super::{Volumes, docker::generate_name, streams::blocking};
 use crate::pace::Pace;
 
 /// The folder with one file for each pause, which holds a lock on its file. A file has the engine's
@@ -134,9 +130,9 @@ impl Paused {
             return freezer.thaw().map_err(|error| Status::unavailable(error.to_string()));
         }
         let Err(status) = call(engine, &self.id, "unpause").await else { return Ok(()) };
-        let is_resumed = match engine.ask(get(&format!("/containers/{}/json", self.id))).await {
-            Ok(container) => container["State"]["Paused"] != true,
-            Err(error) => error.status() == axum::http::StatusCode::NOT_FOUND,
+        let is_resumed = match engine.container(&self.id).await {
+            Ok(container) => !container.state.paused,
+            Err(error) => error.is_not_found(),
         };
         if is_resumed { Ok(()) } else { Err(status) }
     }
@@ -156,8 +152,7 @@ fn write_list(text: &str) -> io::Result<(PathBuf, File)> {
 }
 
 async fn call(engine: &Engine, id: &str, verb: &str) -> Result<(), Status> {
-    let request = post(&format!("/containers/{id}/{verb}"), &json!({}));
-    engine.call(request, CALL_TIMEOUT).await.map(drop).map_err(failed)
+    Ok(engine.within(CALL_TIMEOUT).act(id, verb).await?)
 }
 
 /// Removes the list when none of its containers is paused. Otherwise a later pass tries again.
@@ -195,7 +190,7 @@ impl Volumes {
     /// Reports the tasks that have been paused for long, which the engine reports as running.
     /// `since` has the time at which each task was first seen paused.
     pub(super) async fn report_paused(&self, since: &mut BTreeMap<String, Instant>, pace: &Pace) {
-        let Ok(paused) = self.docker.containers_with(&json!({ "status": ["paused"] })).await else {
+        let Ok(paused) = self.docker.containers(&json!({ "status": ["paused"] })).await else {
             return;
         };
         let paused = paused.iter().filter(|container| container.is_paused());

@@ -22,7 +22,7 @@ use http::{
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use skep_engine_api::server::engine::Engine;
+use skep_docker_client::Engine;
 use tokio::{
     io::AsyncWriteExt as _,
     time::{advance, sleep},

@@ -7,7 +7,7 @@ use skep_ctl_base::errors::Failure;
 use super::{names, remove};
 use crate::project::{
     handover::{
-        container::{self, Container},
+        container::{self, ComposeContainer},
         journal::{self, Journal},
         machine::Machine,
         refusal,
@@ -19,7 +19,7 @@ use crate::project::{
 pub struct Leftovers {
     machine: Machine,
     stack: String,
-    containers: Vec<Container>,
+    containers: Vec<ComposeContainer>,
     has_journal: bool,
 }
 
@@ -33,14 +33,14 @@ impl Leftovers {
     ) -> Result<Leftovers, Failure> {
         let stack = project.name();
         let adoption = stored_project.record().and_then(|record| record.adoption.as_ref());
-        let is_adopted = |container: &Container| {
+        let is_adopted = |container: &ComposeContainer| {
             let service = project.service_name(container.key());
             adoption.is_some_and(|adoption| adoption.containers.contains_key(&service))
         };
         let mut all = container::of_project(&machine.containers, stack);
         all.retain(|container| is_adopted(container) || project.has_service(container.key()));
-        let words = |containers: &[Container]| {
-            Vec::from_iter(containers.iter().map(Container::name)).join(" ")
+        let words = |containers: &[ComposeContainer]| {
+            Vec::from_iter(containers.iter().map(|it| it.name())).join(" ")
         };
 
         let running = Vec::from_iter(all.iter().filter(|it| it.is_running()).cloned());

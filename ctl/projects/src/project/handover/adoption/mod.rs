@@ -36,7 +36,7 @@ use skep_proto::skep::{ProjectRecord, project_record};
 
 pub use self::{leftovers::Leftovers, review::Planned};
 use super::{
-    container::{self, Container},
+    container::{self, ComposeContainer},
     copies::Copies,
     images,
     journal::{self, Journal},
@@ -63,7 +63,7 @@ pub struct Adoption {
     stack: String,
     search: Search,
     folder: project_record::Folder,
-    containers: Vec<Container>,
+    containers: Vec<ComposeContainer>,
     journal: Journal,
     /// Whether an interrupted command has submitted the deployment. The swarm then has the newest
     /// data.
@@ -100,7 +100,7 @@ impl Adoption {
             recorded.filter(|it| interrupted.as_ref().is_some_and(|journal| journal.id == it.id));
         // A container is missing if the deployment has succeeded, and their removal has begun.
         let is_untouched = networks.is_empty()
-            && !containers.iter().any(Container::is_running)
+            && !containers.iter().any(ComposeContainer::is_running)
             && interrupted.as_ref().is_some_and(|journal| journal.has_only(&containers));
         let is_resumed = is_untouched && submitted.is_some_and(|adoption| adoption.is_under_way);
         if !is_resumed && is_deployed {
@@ -198,7 +198,7 @@ impl Adoption {
             let names = &mut record.containers.entry(service.clone()).or_default().names;
             names.push(container.name().to_owned());
             let of_service = host_names.entry(service).or_default();
-            of_service.0.insert(container.number(), container.hostname().to_owned());
+            of_service.0.insert(container.number(), container.config.hostname.clone());
         }
         context.record.adoption = Some(record);
         context.host_names = host_names;
@@ -222,8 +222,8 @@ impl Adoption {
     pub async fn image_ids(&self) -> Result<BTreeMap<String, String>, Failure> {
         let mut ids = BTreeMap::new();
         for container in &self.containers {
-            if self.machine.image(container.image_id()).await?.is_some() {
-                ids.insert(container.key().to_owned(), container.image_id().to_owned());
+            if self.machine.image(&container.image_id).await?.is_some() {
+                ids.insert(container.key().to_owned(), container.image_id.as_str().to_owned());
             }
         }
         Ok(ids)
@@ -276,11 +276,7 @@ impl Adoption {
         }
         Err(match failure {
             // Its advice is about a stack that is gone.
-            Failure::Rollout(text) => {
-                let advice = ["; deployment ", " ('skep "].map(|start| text.find(start));
-                let end = advice.into_iter().flatten().min().unwrap_or(text.len());
-                Failure::Rollout(text[..end].to_owned())
-            }
+            Failure::Deployment { cause, .. } => Failure::Rollout(cause),
             other => other,
         })
     }
@@ -294,7 +290,8 @@ impl Adoption {
         journal::remove(&self.machine, &self.stack).await?;
 
         let mut inactive = container::of_project(&self.machine.containers, &self.stack);
-        inactive.retain(|other| self.containers.iter().all(|it| it.id() != other.id()));
+        inactive
+            .retain(|other| self.containers.iter().all(|it| it.id.as_str() != other.id.as_str()));
         if !inactive.is_empty() {
             eprintln!(
                 "Note: these stopped containers of Compose stay, because their services are not active: {}",
@@ -344,7 +341,7 @@ impl Adoption {
     }
 }
 
-fn names(containers: &[Container]) -> String {
+fn names(containers: &[ComposeContainer]) -> String {
     let names = containers.iter().map(|container| container.name().to_owned());
     one_line(&listed(names.collect(), ", "))
 }
@@ -353,11 +350,11 @@ fn names(containers: &[Container]) -> String {
 /// the targets of its configs and secrets.
 async fn remove(
     machine: &Machine,
-    container: &Container,
+    container: &ComposeContainer,
     payloads: &[PathBuf],
 ) -> Result<(), Failure> {
     own_files::save(machine, container, payloads).await?;
-    machine.engine.delete(&format!("containers/{}", container.id())).await
+    Ok(machine.engine.delete(&format!("/containers/{}", container.id)).await?)
 }
 
 /// Refuses if the swarm has data of the project, which may be newer than that of Compose.

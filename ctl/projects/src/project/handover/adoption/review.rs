@@ -31,7 +31,7 @@ use super::Adoption;
 use crate::{
     project::handover::{
         compose_config::ComposeCommand,
-        container::{Container, text},
+        container::ComposeContainer,
         copies::{Needs, check_root},
         differences::{Answer, Comparison, Difference, ask},
         images, labels, neighbours,
@@ -164,7 +164,7 @@ impl Adoption {
         let paths = own.map(real_path).chain(anonymous);
         let paths = Vec::from_iter(paths.map(|path| (path.clone(), is_written(&path))));
 
-        let difference = |(other, path): (&Container, &PathBuf)| {
+        let difference = |(other, path): (&ComposeContainer, &PathBuf)| {
             let what =
                 format!("it shares {} with the project, which would get a copy", path.display());
             let is_volume = path.starts_with(&self.machine.volume_folder);
@@ -322,9 +322,9 @@ impl Adoption {
             BTreeSet::from_iter(containers.iter().flat_map(|container| ports_of(container)));
         for container in containers {
             // The containerd image store can delete an image that a container still runs.
-            let image = self.machine.image(container.image_id()).await?;
+            let image = self.machine.image(&container.image_id).await?;
             let is_gone = image.is_none();
-            let image = image.unwrap_or_else(|| container.0.clone());
+            let image = image.map_or_else(|| container.config.clone(), |image| image.config);
             let now = Setup::of_container(&self.machine, container, count as u64).await?;
             let now = Setup { ports: ports.clone(), ..now };
             let (next, remedy) = (next.clone().with_image(&image), self.remedy(planned, container));
@@ -352,15 +352,20 @@ impl Adoption {
     }
 
     /// Describes a service that does not run as a swarm would run it.
-    fn of_state(&self, key: &str, containers: &[&Container], next: &Setup) -> Option<Difference> {
+    fn of_state(
+        &self,
+        key: &str,
+        containers: &[&ComposeContainer],
+        next: &Setup,
+    ) -> Option<Difference> {
         if containers.iter().any(|container| container.is_failing()) {
             let what = "it is unhealthy or keeps restarting, which would fail the adoption".into();
             return Some(Difference::new(key, what, format!("see 'docker compose logs {key}'")));
         }
 
         // A container with one of these policies stays stopped only if somebody has stopped it.
-        let was_stopped = |container: &&Container| {
-            let policy = text(&container.restart_policy()["Name"]);
+        let was_stopped = |container: &&ComposeContainer| {
+            let policy = container.host_config.restart_policy.name.as_str();
             !self.journal.was_running(container) && ["always", "unless-stopped"].contains(&policy)
         };
         let would_start =
@@ -370,7 +375,7 @@ impl Adoption {
     }
 
     /// Says what to do if the files describe something else than this container.
-    fn remedy(&self, planned: &Planned<'_>, container: &Container) -> String {
+    fn remedy(&self, planned: &Planned<'_>, container: &ComposeContainer) -> String {
         let folder = container.project_folder();
         if folder.is_dir() && real_path(folder) != real_path(planned.project.folder()) {
             let folder = shell_word(&folder.to_string_lossy());

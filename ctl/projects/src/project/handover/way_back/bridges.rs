@@ -10,7 +10,7 @@ use skep_proto::skep::project_record::adoption::Subnet;
 
 use super::WayBack;
 use crate::project::handover::{
-    container::{entries, items, text},
+    compose_config::{entries, items, text},
     subnets::to_config,
 };
 
@@ -29,8 +29,13 @@ impl WayBack {
 
         for (key, network) in entries(&config.0["networks"]) {
             let Some(settings) = settings(stack, key, network, kept) else { continue };
-            if present.iter().all(|other| other["Name"] != network["name"])
-                && let Err(why) = self.machine.engine.post("networks/create", &settings).await
+            if present.iter().all(|other| other.name != text(&network["name"]))
+                && let Err(why) = self
+                    .machine
+                    .engine
+                    .post("/networks/create", &settings)
+                    .await
+                    .map_err(Failure::from)
             {
                 let name = text(&network["name"]);
                 eprintln!("Warning: {}", one_line(&format!("{name} gets another subnet: {why}")));
@@ -53,7 +58,7 @@ fn settings(stack: &str, key: &str, network: &Value, kept: &[Subnet]) -> Option<
             && (!is_ipv6 || network["enable_ipv6"] == true)
             && written.iter().all(|config| text(&config["subnet"]).contains(':') != is_ipv6)
     };
-    let mut configs = Vec::from_iter(kept.iter().filter(is_open).map(to_config));
+    let mut configs = Vec::from_iter(kept.iter().filter(is_open).map(|it| json!(to_config(it))));
     if configs.is_empty() {
         return None;
     }

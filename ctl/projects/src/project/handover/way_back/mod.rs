@@ -43,7 +43,7 @@ pub use self::networks::SharedNetwork;
 use self::review::Reviewed;
 use super::{
     compose_config::{ComposeCommand, Config},
-    container::{self, Container},
+    container::{self, ComposeContainer},
     copies::Copies,
     journal::{self, Journal, ReturnJournal},
     machine::Machine,
@@ -78,7 +78,7 @@ pub struct WayBack {
     plain_compose: ComposeCommand,
     compose: ComposeCommand,
     /// The containers that Compose has already, as after an interrupted adoption.
-    old_containers: Vec<Container>,
+    old_containers: Vec<ComposeContainer>,
 }
 
 impl WayBack {
@@ -238,7 +238,7 @@ impl WayBack {
             None if self.interrupted.is_some()
                 && !has_copies
                 && !is_dry_run
-                && adopted.iter().any(Container::is_running) =>
+                && adopted.iter().any(ComposeContainer::is_running) =>
             {
                 self.start(session, &[]).await?;
             }
@@ -303,7 +303,7 @@ impl WayBack {
     async fn give_up(&self, failure: Failure, reviewed: &Reviewed) -> Failure {
         let remove = async {
             for container in self.containers().await? {
-                self.machine.engine.delete(&format!("containers/{}?v=1", container.id())).await?;
+                self.machine.engine.delete(&format!("/containers/{}?v=1", container.id)).await?;
             }
             self.machine.remove_networks(self.project.name()).await
         };
@@ -371,7 +371,7 @@ impl WayBack {
     }
 
     /// Reads the containers that Compose has now for the active services.
-    async fn containers(&self) -> Result<Vec<Container>, Failure> {
+    async fn containers(&self) -> Result<Vec<ComposeContainer>, Failure> {
         let all = self.machine.read_containers().await?;
         let mut own = container::of_project(&all, self.project.name());
         own.retain(|container| self.project.has_service(container.key()));

@@ -11,7 +11,6 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
@@ -19,6 +18,8 @@ use skep_ctl_base::{
     stored::all_done,
 };
 use skep_ctl_operations::task;
+use skep_docker_client as docker;
+use skep_docker_client::{Endpoint, optional};
 use skep_objects::{labels, network::subnets::is_named, service::networks, task::has_ended};
 use skep_proto::swarmkit::{
     IpamConfig, Network, NetworkSpec, Service, Task, list_tasks_request::Filters,
@@ -27,10 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use super::WayBack;
 use crate::project::handover::{
-    compose_config::Config,
-    container::{Container, text},
-    machine::Machine,
-    refusal,
+    compose_config::Config, container::ComposeContainer, machine::Machine, refusal,
 };
 
 /// The time for the swarm, and then for the engine, to notice that a network has no containers.
@@ -45,11 +43,11 @@ pub struct SharedNetwork {
     is_internal: bool,
     /// The subnets that the overlay network has asked for, as `IPAM.Config` of Docker's API.
     #[serde(default)]
-    subnets: Vec<Value>,
+    subnets: Vec<docker::IpamConfig>,
     /// The ID of the overlay network.
     overlay_id: String,
     /// What each container asks of the network, by the ID of the container.
-    members: BTreeMap<String, Value>,
+    members: BTreeMap<String, Endpoint>,
     /// Whether the overlay network stays, because it has got another user since an interruption.
     #[serde(skip)]
     is_kept: bool,
@@ -81,7 +79,7 @@ struct Users<'u> {
     services: &'u [Service],
     /// The attachments of plain containers on other machines.
     attachments: &'u [Task],
-    containers: &'u [Container],
+    containers: &'u [ComposeContainer],
 }
 
 impl WayBack {
@@ -149,7 +147,7 @@ impl Users<'_> {
         if has_own_settings(spec) {
             return Some(Obstacle::OwnSettings);
         }
-        let has_id = |one: &&Container| text(&one.0["HostConfig"]["NetworkMode"]) == network.id;
+        let has_id = |one: &&ComposeContainer| one.host_config.network_mode == network.id;
         let container = members(self.containers, network.name()).find(has_id)?;
         Some(Obstacle::NamedById(container.name().to_owned()))
     }
@@ -165,43 +163,42 @@ fn has_own_settings(spec: &NetworkSpec) -> bool {
 }
 
 /// Returns the subnets that the spec of a network names, in the form of Docker's API.
-fn subnets_of(network: &Network) -> Vec<Value> {
+fn subnets_of(network: &Network) -> Vec<docker::IpamConfig> {
     let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
     let named = configs.filter(|it| it.subnet.parse().is_ok_and(|net| is_named(network, &net)));
-    let config = |it: &IpamConfig| {
-        json!({
-            "Subnet": it.subnet, "Gateway": it.gateway, "IPRange": it.range,
-            "AuxiliaryAddresses": it.reserved,
-        })
+    let config = |it: &IpamConfig| docker::IpamConfig {
+        subnet: it.subnet.clone(),
+        gateway: it.gateway.clone(),
+        ip_range: it.range.clone(),
+        auxiliary_addresses: it.reserved.clone(),
     };
     named.map(config).collect()
 }
 
 /// Returns the containers on a network that are no tasks, also the stopped ones.
-fn members<'c>(all: &'c [Container], network: &'c str) -> impl Iterator<Item = &'c Container> {
+fn members<'c>(
+    all: &'c [ComposeContainer],
+    network: &'c str,
+) -> impl Iterator<Item = &'c ComposeContainer> {
     all.iter().filter(move |one| one.swarm_service().is_none() && one.aliases_on(network).is_some())
 }
 
 impl SharedNetwork {
-    fn add_members(&mut self, containers: &[Container]) {
+    fn add_members(&mut self, containers: &[ComposeContainer]) {
         for member in members(containers, &self.name) {
-            let endpoint = &member.0["NetworkSettings"]["Networks"][&self.name];
-            let fields = ["Links", "DriverOpts", "GwPriority"];
-            let mut wanted = Value::from_iter(fields.map(|field| (field, endpoint[field].clone())));
-            wanted["Aliases"] = json!(member.aliases_on(&self.name));
-            if !self.subnets.is_empty() {
-                wanted["IPAMConfig"] = endpoint["IPAMConfig"].clone();
-            }
-            self.members.insert(member.id().to_owned(), wanted);
+            let mut wanted = member.network_settings.networks[&self.name].clone();
+            wanted.aliases.retain(|alias| alias != member.short_id());
+            wanted.fixed_addresses.take_if(|_| self.subnets.is_empty());
+            self.members.insert(member.id.clone(), wanted);
         }
     }
 
     /// Says which containers move, and refuses if the engine could not move one.
-    fn announce(&self, containers: &[Container]) -> Result<(), Failure> {
+    fn announce(&self, containers: &[ComposeContainer]) -> Result<(), Failure> {
         let name = &self.name;
         let moved =
-            Vec::from_iter(containers.iter().filter(|it| self.members.contains_key(it.id())));
-        if let Some(crashing) = moved.iter().find(|one| one.0["State"]["Restarting"] == true) {
+            Vec::from_iter(containers.iter().filter(|it| self.members.contains_key(&it.id)));
+        if let Some(crashing) = moved.iter().find(|one| one.state.restarting) {
             return Err(refusal(format!(
                 "{name} must become a bridge, but Docker cannot move {0} while it keeps restarting; first run 'docker stop {0}'",
                 crashing.name()
@@ -240,15 +237,14 @@ impl SharedNetwork {
         &self,
         connection: &Connection,
         machine: &Machine,
-        containers: &[Container],
+        containers: &[ComposeContainer],
     ) -> Result<(), Failure> {
         let (name, engine) = (&self.name, machine.engine);
         let overlays = Network::list(connection, Selection::default()).await;
         let overlays = overlays.map_err(Failure::call("list networks"))?;
         if overlays.iter().any(|network| network.id == self.overlay_id) {
             for member in members(containers, name) {
-                let leave = json!({ "Container": member.id(), "Force": true });
-                engine.post(&format!("networks/{name}/disconnect"), &leave).await?;
+                engine.disconnect(name, &member.id, true).await?;
             }
             let remove = async || {
                 let removed = Network::remove(connection, &self.overlay_id, false).await;
@@ -258,16 +254,15 @@ impl SharedNetwork {
         }
 
         let create = async || {
-            let present = engine.find(&format!("networks/{name}")).await?;
-            if present.is_some_and(|it| it["Name"] == *name && it["Scope"] == "local") {
+            if optional(engine.network(name).await)?
+                .is_some_and(|it| it.name == *name && it.is_local())
+            {
                 return Ok(());
             }
-            // Without `CheckDuplicate`, an engine before version 25 accepts a name twice.
-            let settings = json!({
-                "Name": name, "Driver": "bridge", "Internal": self.is_internal, "CheckDuplicate": true,
-                "IPAM": { "Driver": "default", "Config": self.subnets },
-            });
-            engine.post("networks/create", &settings).await
+            let bridge = docker::Network::bridge(name, self.subnets.clone());
+            Ok(engine
+                .create_network(&docker::Network { internal: self.is_internal, ..bridge })
+                .await?)
         };
         retry(create).await
     }
@@ -276,11 +271,10 @@ impl SharedNetwork {
     async fn connect_members(&self, machine: &Machine) -> Result<(), Failure> {
         let (name, mut failures) = (&self.name, Vec::new());
         for container in machine.read_containers().await? {
-            let Some(endpoint) = self.members.get(container.id()) else { continue };
+            let Some(endpoint) = self.members.get(&container.id) else { continue };
             if container.aliases_on(name).is_none() {
-                let join = json!({ "Container": container.id(), "EndpointConfig": endpoint });
-                let joined = machine.engine.post(&format!("networks/{name}/connect"), &join).await;
-                failures.extend(joined.err().map(|failure| {
+                let joined = machine.engine.connect(name, &container.id, endpoint).await;
+                failures.extend(joined.err().map(Failure::from).map(|failure| {
                     refusal(format!("cannot connect {} to {name}: {failure}", container.name()))
                 }));
             }
@@ -306,6 +300,9 @@ fn note(text: &str) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+    use skep_docker_client::typed;
+
     use skep_proto::swarmkit::{
         Annotations, Driver, NetworkAttachmentConfig, ServiceSpec, TaskSpec,
     };
@@ -321,14 +318,14 @@ mod tests {
         TaskSpec { networks, ..Default::default() }
     }
 
-    fn container(mode: &str, is_restarting: bool) -> Container {
-        Container(json!({
+    fn container(mode: &str, is_restarting: bool) -> ComposeContainer {
+        ComposeContainer(typed(&json!({
             "Id": "0123456789abcdef",
             "Name": "/edge",
             "State": { "Restarting": is_restarting },
             "HostConfig": { "NetworkMode": mode },
             "NetworkSettings": { "Networks": { "proxy": { "Aliases": ["0123456789ab", "www"] } } },
-        }))
+        })))
     }
 
     fn obstacle(users: &Users, change: fn(&mut NetworkSpec)) -> Option<Obstacle> {
@@ -395,7 +392,7 @@ mod tests {
 
             shared.add_members(&containers);
 
-            assert_eq!(shared.members[containers[0].id()]["Aliases"], json!(["www"]));
+            assert_eq!(shared.members[&containers[0].id].aliases, ["www"]);
             assert_eq!(shared.announce(&containers).is_err(), is_restarting);
         }
     }

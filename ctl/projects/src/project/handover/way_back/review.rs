@@ -9,11 +9,12 @@ use skep_ctl_base::{
     objects::{Selection, Stored as _},
 };
 use skep_ctl_services::service::registry::is_pinned_from;
+use skep_docker_client::optional;
 use skep_objects::{
     images::swarm_images::has_registry,
     labels::{self, STACK},
     network::dns_names::attachments,
-    task::{created_at, holder::is_holder},
+    task::created_at,
     volumes::{host_paths, mounts},
 };
 use skep_proto::{
@@ -27,7 +28,7 @@ use crate::project::{
     choice,
     handover::{
         compose_config::Config,
-        container::Container,
+        container::ComposeContainer,
         differences::{Answer, Comparison, Difference, confirm},
         images::Handover,
         neighbours,
@@ -45,7 +46,7 @@ const REMEDY: &str =
 pub struct Reviewed {
     pub images: Handover,
     /// The containers that will be removed, each with the targets of its configs and secrets.
-    pub replaced: Vec<(Container, Vec<PathBuf>)>,
+    pub replaced: Vec<(ComposeContainer, Vec<PathBuf>)>,
     /// The keys of the services whose containers are created, and not started.
     pub unstarted: Vec<String>,
     /// The shared networks that become bridges.
@@ -102,7 +103,7 @@ impl WayBack {
                     name == "host" || network.spec.as_ref().is_some_and(|it| it.attachable)
                 }
                 None if replaced.iter().any(|shared| shared.name == name) => true,
-                None => self.machine.engine.find(&format!("networks/{name}")).await?.is_some(),
+                None => optional(self.machine.engine.network(name).await)?.is_some(),
             };
             if !is_usable {
                 return Err(refusal(format!(
@@ -131,7 +132,7 @@ impl WayBack {
             let mut containers =
                 self.machine.containers.iter().filter(|it| it.swarm_service().is_none());
             let container = containers.find(|it| it.is_running() && it.aliases_on(name).is_some());
-            if let Some(user) = service.map(|(name, _)| *name).or(container.map(Container::name)) {
+            if let Some(user) = service.map(|(name, _)| *name).or(container.map(|it| it.name())) {
                 return Err(refusal(format!(
                     "Compose replaces the network {name}, but {user} uses it too; first take that off the network"
                 )));
@@ -210,7 +211,7 @@ impl WayBack {
         let image = if is_built && running == wanted && self.machine.image(running).await?.is_none()
         {
             reviewed.images.to_build.push(key.to_owned());
-            serde_json::Value::Null
+            Default::default()
         } else {
             reviewed.images.add(&self.machine, self.project.name(), key, (&wanted, running)).await?
         };
@@ -229,7 +230,7 @@ impl WayBack {
 
         let payloads = Vec::from_iter(now.payloads.into_keys());
         let containers =
-            self.machine.containers.iter().filter(|it| it.is_running() && !is_holder(&it.0));
+            self.machine.containers.iter().filter(|it| it.is_running() && !it.is_holder());
         for container in containers.filter(|it| it.swarm_service() == Some(&name)) {
             let files = OwnFiles::find(&self.machine, container, &payloads).await?;
             found.extend(files.difference(key, container, "skep up"));

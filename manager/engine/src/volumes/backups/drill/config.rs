@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use skep_docker_client::Config;
 use skep_proto::{
     skep::DrillCommand,
     swarmkit::{ContainerSpec, Mount, mount::Type},
@@ -73,16 +74,18 @@ done; exit 1"#;
 
     /// Returns the health check of the service, or else that of its image. The drill runs the check
     /// itself, because the engine would wait for the check's interval.
-    pub fn of_health(spec: &ContainerSpec, image: &Value) -> Option<Check> {
-        let words = |value: &Value| serde_json::from_value::<Vec<String>>(value.clone()).ok();
+    pub fn of_health(spec: &ContainerSpec, image: &Config) -> Option<Check> {
         let of_spec =
-            spec.healthcheck.clone().map(|check| check.test).filter(|test| !test.is_empty());
-        let test = of_spec.or_else(|| words(&image["Config"]["Healthcheck"]["Test"]))?;
-        let shell =
-            words(&image["Config"]["Shell"]).unwrap_or_else(|| vec!["/bin/sh".into(), "-c".into()]);
+            spec.healthcheck.as_ref().map(|check| &check.test).filter(|it| !it.is_empty());
+        let test = of_spec.unwrap_or(&image.healthcheck.test);
+        let shell = if image.shell.is_empty() {
+            &vec!["/bin/sh".into(), "-c".into()]
+        } else {
+            &image.shell
+        };
         let words = match test.split_first().filter(|(_, rest)| !rest.is_empty())? {
             (kind, rest) if kind == "CMD" => rest.to_vec(),
-            (kind, rest) if kind == "CMD-SHELL" => [&shell, rest].concat(),
+            (kind, rest) if kind == "CMD-SHELL" => [shell, rest].concat(),
             _ => return None,
         };
         Some(Check { name: "the health check", words })
@@ -275,8 +278,10 @@ mod tests {
         ] {
             let test = test.iter().map(|word| (*word).to_owned()).collect();
             let healthcheck = Some(HealthConfig { test, ..Default::default() });
-            let check =
-                Check::of_health(&ContainerSpec { healthcheck, ..Default::default() }, &image);
+            let check = Check::of_health(
+                &ContainerSpec { healthcheck, ..Default::default() },
+                &skep_docker_client::typed(&image["Config"]),
+            );
             assert_eq!(check.map(|check| check.words.join(",")).as_deref(), expected);
         }
     }

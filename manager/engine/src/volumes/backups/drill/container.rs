@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_client::demux::Demux;
-use skep_engine_api::server::engine::{get, post};
+use skep_docker_client::{Engine, Method, is_generated_id, optional};
 use skep_proto::skep::{DrillCommand, DrillFile};
 use skep_restic::Progress;
 use tokio::io::AsyncWrite;
@@ -26,8 +26,7 @@ use super::{
 };
 use crate::volumes::{
     Volumes,
-    anonymous::is_anonymous,
-    docker::{Docker, failed, generate_name, is_generated_name},
+    docker::{generate_name, is_generated_name},
     streams::blocking,
 };
 
@@ -37,7 +36,6 @@ const NAME_PREFIX: &str = "skep-drill-";
 /// The folder for a drill's secrets. It is in memory, like the secrets of tasks.
 const SECRETS_FOLDER: &str = "/dev/shm";
 const LOG_LINES: u32 = 5;
-const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The grace period for stopping the container. A database that is killed after it recovers from
 /// its log when it starts.
 const STOP_SECONDS: u32 = 60;
@@ -49,19 +47,19 @@ pub enum Ran {
     ContainerExited(String),
 }
 
-pub struct Container {
-    docker: Docker,
+pub struct DrillContainer {
+    docker: Engine,
     name: String,
 }
 
-impl Container {
+impl DrillContainer {
     pub async fn start(
-        docker: &Docker,
+        docker: &Engine,
         command: &DrillCommand,
         restored: &Restored,
         temporary_name: &str,
-    ) -> Done<Container> {
-        let container = Container { docker: docker.clone(), name: generate_name(NAME_PREFIX) };
+    ) -> Done<DrillContainer> {
+        let container = DrillContainer { docker: docker.clone(), name: generate_name(NAME_PREFIX) };
         let name = &container.name;
         let folder = secrets_folder(name);
         let binds = command.files.iter().enumerate().map(|(index, file)| {
@@ -72,22 +70,17 @@ impl Container {
         let labels = json!({ LABEL: temporary_name });
         let (order, restored) = (command.clone(), restored.clone());
         let config = blocking(move || of_container(&order, &restored, binds, labels)).await?;
-        docker.read::<Value>(post(&format!("/containers/create?name={name}"), &config)).await?;
+        docker.post(&format!("/containers/create?name={name}"), &config).await?;
         // The files are written only when the container exists, so that they are removed with it.
         let files = command.files.clone();
         blocking(move || write_files(&folder, &files)).await?;
-        container.start_program().await?;
+        container.docker.act(name, "start").await?;
         Ok(container)
     }
 
     pub async fn restart(&self) -> Done {
         self.stop().await?;
-        self.start_program().await
-    }
-
-    async fn start_program(&self) -> Done {
-        let start = post(&format!("/containers/{}/start", self.name), &json!({}));
-        self.docker.0.call(start, CALL_TIMEOUT).await.map(drop).map_err(failed)
+        Ok(self.docker.act(&self.name, "start").await?)
     }
 
     pub async fn run(&self, words: &[String], stdout: impl AsyncWrite + Unpin) -> Done<Ran> {
@@ -98,8 +91,7 @@ impl Container {
         }
         // The engine reports the end of a container a moment after it has refused the command.
         if !exit.as_ref().is_ok_and(|exit| exit.code < 126) {
-            let wait = post(&format!("/containers/{}/wait", self.name), &json!({}));
-            let _ = self.docker.0.call(wait, Duration::from_secs(3)).await;
+            let _ = self.docker.within(Duration::from_secs(3)).act(&self.name, "wait").await;
         }
         match self.end().await? {
             Some(end) => Ok(Ran::ContainerExited(end)),
@@ -108,18 +100,14 @@ impl Container {
     }
 
     pub async fn stop(&self) -> Done {
-        let stop = post(&format!("/containers/{}/stop?t={STOP_SECONDS}", self.name), &json!({}));
-        self.docker.0.call(stop, CALL_TIMEOUT).await.map(drop).map_err(failed)
+        Ok(self.docker.act(&self.name, &format!("stop?t={STOP_SECONDS}")).await?)
     }
 
     /// Returns the host folder of the anonymous volume that is mounted at `path`.
     pub async fn folder_at(&self, path: &str) -> Done<PathBuf> {
-        let state: Value =
-            self.docker.read(get(&format!("/containers/{}/json", self.name))).await?;
-        for mount in state["Mounts"].as_array().into_iter().flatten() {
-            let text = |key: &str| mount[key].as_str().unwrap_or_default();
-            if Path::new(text("Destination")) == Path::new(path) && is_anonymous(text("Name")) {
-                return Ok(text("Source").into());
+        for mount in self.docker.container(&self.name).await?.mounts {
+            if mount.destination == Path::new(path) && is_generated_id(&mount.name) {
+                return Ok(mount.source);
             }
         }
         Err(Status::failed_precondition(format!("the container has no new volume at {path}")))
@@ -132,17 +120,16 @@ impl Container {
     /// Says how the container has ended. `None` while it runs.
     pub async fn end(&self) -> Done<Option<String>> {
         let name = &self.name;
-        let state =
-            self.docker.read::<Value>(get(&format!("/containers/{name}/json"))).await?["State"]
-                .take();
-        if state["Running"] == true {
+        let state = self.docker.container(name).await?.state;
+        if state.running {
             return Ok(None);
         }
-        if state["OOMKilled"] == true {
+        if state.oom_killed {
             return Err(Status::resource_exhausted("the container of the drill ran out of memory"));
         }
-        let logs = get(&format!("/containers/{name}/logs?stdout=1&stderr=1&tail={LOG_LINES}"));
-        let mut frames = self.docker.0.call(logs, CALL_TIMEOUT).await.unwrap_or_default();
+        let logs = format!("/containers/{name}/logs?stdout=1&stderr=1&tail={LOG_LINES}");
+        let mut frames =
+            self.docker.call(Method::GET, &logs, &Value::Null).await.unwrap_or_default();
         let mut demux = Demux::default();
         let mut output = Vec::new();
         while let Some((_, piece)) = demux.next(&mut frames) {
@@ -150,14 +137,14 @@ impl Container {
         }
         let output = one_line(&output);
         let separator = if output.is_empty() { "" } else { ": " };
-        Ok(Some(format!("the container exited with code {}{separator}{output}", state["ExitCode"])))
+        Ok(Some(format!("the container exited with code {}{separator}{output}", state.exit_code)))
     }
 }
 
 impl Volumes {
     /// Removes the containers of drills that no longer run. The next pass repeats a failed removal.
     pub(in crate::volumes) async fn remove_ended_drills(&self) {
-        let all = self.docker.containers_with(&json!({ "label": [LABEL] })).await;
+        let all = self.docker.containers(&json!({ "label": [LABEL] })).await;
         for container in all.unwrap_or_default() {
             // The label alone proves nothing: a spec can give its tasks the label, but not the
             // name.
@@ -175,11 +162,11 @@ impl Volumes {
     }
 }
 
-async fn remove(docker: &Docker, name: &str) -> Done {
+async fn remove(docker: &Engine, name: &str) -> Done {
     let folder = secrets_folder(name);
     blocking(move || if folder.try_exists()? { fs::remove_dir_all(folder) } else { Ok(()) })
         .await?;
-    docker.delete(&format!("/containers/{name}?force=1&v=1")).await
+    Ok(optional(docker.delete(&format!("/containers/{name}?force=1&v=1")).await).map(drop)?)
 }
 
 fn secrets_folder(container_name: &str) -> PathBuf {

@@ -18,8 +18,6 @@ mod tests;
 
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
-use serde_json::Value;
-use skep_engine_api::server::engine::get;
 use skep_folder_copy::room;
 use skep_input::duration::duration_text;
 use skep_proto::skep::{
@@ -31,10 +29,10 @@ use tonic::Status;
 
 use self::{
     config::{Check, Restored},
-    container::{Container, Ran},
+    container::{DrillContainer, Ran},
 };
 use super::{Done, ROOM_INTERVAL, details, unreadable};
-use crate::volumes::{Volumes, docker::encoded, streams::blocking, transfers::Transfer};
+use crate::volumes::{Volumes, streams::blocking, transfers::Transfer};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The disk space needed to load a dump, as a multiple of its size. The loaded data takes about
@@ -124,11 +122,9 @@ impl Volumes {
     /// Gets the image, and finds out how the service is checked.
     async fn checks(&self, order: &DrillCommand) -> Done<Checks> {
         let spec = order.container.clone().unwrap_or_default();
-        self.docker
-            .pull(&spec.image, &spec.pull_options.clone().unwrap_or_default().registry_auth)
+        self.pull(&spec.image, &spec.pull_options.clone().unwrap_or_default().registry_auth)
             .await?;
-        let image: Value =
-            self.docker.read(get(&format!("/images/{}/json", encoded(&spec.image)))).await?;
+        let image = self.docker.image(&spec.image).await?.config;
 
         let health = Check::of_health(&spec, &image);
         let command =
@@ -140,8 +136,7 @@ impl Volumes {
             ));
         }
 
-        let ports = image["Config"]["ExposedPorts"].as_object();
-        Ok(Checks { health, command, has_port: ports.is_some_and(|ports| !ports.is_empty()) })
+        Ok(Checks { health, command, has_port: !image.exposed_ports.is_empty() })
     }
 
     /// Refuses the drill if the disk lacks room for the restored backups.
@@ -256,12 +251,17 @@ impl Drill<'_> {
         Ok(restored)
     }
 
-    async fn start(&self, command: &DrillCommand, restored: &Restored) -> Done<Container> {
-        Container::start(&self.volumes.docker, command, restored, &self.transfer.temporary_name)
-            .await
+    async fn start(&self, command: &DrillCommand, restored: &Restored) -> Done<DrillContainer> {
+        DrillContainer::start(
+            &self.volumes.docker,
+            command,
+            restored,
+            &self.transfer.temporary_name,
+        )
+        .await
     }
 
-    async fn until_passed(&self, container: &Container, check: &Check) -> Done<Outcome> {
+    async fn until_passed(&self, container: &DrillContainer, check: &Check) -> Done<Outcome> {
         let Check { name, words } = check;
         let deadline = Instant::now() + self.timeout;
         let mut last = "has not ended".to_owned();

@@ -3,6 +3,7 @@
 mod databases;
 
 use serde_json::json;
+use skep_docker_client::TASK_LABEL;
 use skep_proto::{
     skep::DrillOptions,
     swarmkit::{ContainerSpec, HealthConfig, Mount, mount::Type},
@@ -12,14 +13,11 @@ use tokio::sync::watch;
 use tonic::Code;
 
 use super::*;
-use crate::{
-    socket_mounts::TASK_LABEL,
-    volumes::{
-        docker::generate_name,
-        testing::containers::{
-            Containers,
-            Program::{self, *},
-        },
+use crate::volumes::{
+    docker::generate_name,
+    testing::containers::{
+        Containers,
+        Program::{self, *},
     },
 };
 
@@ -234,7 +232,8 @@ async fn a_restore_takes_only_a_new_volume_at_the_path_of_the_data() {
     order.container.as_mut().unwrap().mounts =
         vec![volume_mount("live", "/live"), volume_mount("", "/logs"), volume_mount("", "/data")];
     let restored = Restored { data: BTreeMap::new(), dump: None };
-    let container = Container::start(&node.volumes.docker, &order, &restored, "").await.unwrap();
+    let container =
+        DrillContainer::start(&node.volumes.docker, &order, &restored, "").await.unwrap();
     let found = [container.folder_at("/data/").await.ok(), container.folder_at("/live").await.ok()];
     container.remove().await.unwrap();
     assert_eq!(found, [Some(node.root.path().join(format!("{:064x}", 2))), None]);

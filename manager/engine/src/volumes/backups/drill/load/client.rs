@@ -17,7 +17,7 @@ use super::{
     super::{
         CHECK_INTERVAL,
         config::DUMP_FOLDER,
-        container::{Container, Ran},
+        container::{DrillContainer, Ran},
     },
     Step, Stop, exit_of,
 };
@@ -42,7 +42,7 @@ pub enum Rights {
 }
 
 pub struct Client<'c> {
-    pub container: &'c Container,
+    pub container: &'c DrillContainer,
     pub database: Database,
 }
 

@@ -8,7 +8,7 @@ use skep_sql_dump::{errors, rows::Question};
 use walkdir::{WalkDir, os::unix::MetadataExt as _};
 
 use super::{
-    super::{config::Check, container::Container, is_restore},
+    super::{config::Check, container::DrillContainer, is_restore},
     Load, Step, Stop,
     client::{Client, Rights},
     given_command, setup,
@@ -19,7 +19,7 @@ const NO_SETTINGS: &str = "a command of your own does not restore the settings a
 
 impl Load<'_> {
     /// Returns the stopped container that has loaded the dump.
-    pub(super) async fn load_with_given_command(&mut self) -> Step<Container> {
+    pub(super) async fn load_with_given_command(&mut self) -> Step<DrillContainer> {
         let container = self.start_for_given_command().await?;
         let client =
             self.dump.format.database().map(|database| Client { container: &container, database });
@@ -55,7 +55,7 @@ impl Load<'_> {
         Ok(container)
     }
 
-    async fn start_for_given_command(&self) -> Step<Container> {
+    async fn start_for_given_command(&self) -> Step<DrillContainer> {
         let mut command = self.command_for_load();
         // The user's command may need the password of a hash, but cannot know a random one.
         let mut with_password = command.clone();
@@ -75,7 +75,7 @@ impl Load<'_> {
         Ok(container)
     }
 
-    async fn run_given_command(&mut self, container: &Container) -> Step {
+    async fn run_given_command(&mut self, container: &DrillContainer) -> Step {
         let (exit, errors) = self.feed(container, given_command(self.drill.command)).await?;
         if exit.code != 0 {
             return Err(Stop::Failed(format!("the command that loads the dump {exit}")));
@@ -129,7 +129,7 @@ impl Load<'_> {
     }
 
     /// Returns when the volume that a restore keeps has last changed. `None` in a drill.
-    async fn last_change(&self, container: &Container) -> Step<Option<(i64, i64)>> {
+    async fn last_change(&self, container: &DrillContainer) -> Step<Option<(i64, i64)>> {
         if !is_restore(self.drill.command) {
             return Ok(None);
         }

@@ -32,7 +32,7 @@ use self::client::Client;
 use super::{
     Drill, Outcome,
     config::{Check, DUMP_FOLDER, Restored},
-    container::{Container, Ran},
+    container::{DrillContainer, Ran},
     is_restore,
 };
 use crate::volumes::{
@@ -165,7 +165,7 @@ impl Load<'_> {
     }
 
     /// Returns the stopped container that has loaded the dump.
-    async fn load_with_client(&mut self, database: Database) -> Step<Container> {
+    async fn load_with_client(&mut self, database: Database) -> Step<DrillContainer> {
         let mut container = self.start_empty_database(database).await?;
         match self.apply_settings(&Client { container: &container, database }).await {
             // The settings may name a file that the dump does not have.
@@ -228,7 +228,7 @@ impl Load<'_> {
     }
 
     /// Returns a container whose server has no database and no account that the dump would lack.
-    async fn start_empty_database(&mut self, database: Database) -> Step<Container> {
+    async fn start_empty_database(&mut self, database: Database) -> Step<DrillContainer> {
         let mut command = self.command_for_load();
         if database == Database::MySql
             && setup::set_unknown_root_password(&mut command, &generate_name(""))
@@ -278,7 +278,7 @@ impl Load<'_> {
 
     /// Runs a command with the dump as its input. Returns its end, and the statements that have
     /// failed.
-    async fn feed(&self, container: &Container, command: &str) -> Step<(Exit, Vec<String>)> {
+    async fn feed(&self, container: &DrillContainer, command: &str) -> Step<(Exit, Vec<String>)> {
         let (path, format) = (format!("{DUMP_FOLDER}/{DUMP_FILE}"), self.dump.format);
         // Only the errors are kept: a large dump has millions of statements.
         let run = r#"run "$1" 2>&1 > /dev/null"#;
@@ -305,7 +305,7 @@ impl Load<'_> {
     }
 
     /// Starts the service as it is, with the volumes that the dump covers from a stopped container.
-    async fn start_on_data_of(&self, loading: &Container) -> Step<Container> {
+    async fn start_on_data_of(&self, loading: &DrillContainer) -> Step<DrillContainer> {
         let (mut command, mut restored) = (self.drill.command.clone(), self.restored.clone());
         let covered = &self.drill.command.dumped_paths;
 
@@ -320,7 +320,7 @@ impl Load<'_> {
     }
 
     /// Returns what has succeeded in the container.
-    async fn check(&mut self, container: &Container) -> Step<String> {
+    async fn check(&mut self, container: &DrillContainer) -> Step<String> {
         let mut proofs = Vec::new();
         if let Some(database) = self.dump.format.database()
             && self.not_compared.is_none()
@@ -363,7 +363,7 @@ impl Load<'_> {
         Ok(proofs.join("; "))
     }
 
-    async fn give_data_to_transfer(&self, loading: Container) -> Step {
+    async fn give_data_to_transfer(&self, loading: DrillContainer) -> Step {
         let loaded = loading.folder_at(&self.drill.command.loaded_path).await?;
         let folder = self.folder.to_owned();
         let exchange = move || {

@@ -3,7 +3,10 @@
 //! Peers match on the texts of [`StoreError`], which are SwarmKit's, letter for letter. So the
 //! affected object is named in the error's fields, not in its text.
 
-use skep_proto::{ids::InvalidId, reason::Reason};
+use skep_proto::{
+    ids::InvalidId,
+    reason::{MAY_HAVE_HAPPENED, Reason},
+};
 
 use crate::{Kind, Refusal};
 
@@ -48,7 +51,7 @@ pub enum UpdateError<E> {
     Refused(#[from] Refusal),
     /// Leadership was lost, or another manager wrote, while the entry was in flight. The write may
     /// or may not be committed: read again before you retry.
-    #[error("leadership was lost while the write was in flight: it may or may not have been made")]
+    #[error("leadership was lost while the write was in flight: it {MAY_HAVE_HAPPENED}")]
     Unknown,
 }
 

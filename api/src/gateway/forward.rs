@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, Uri, Version};
 use http_body_util::{BodyExt as _, Full, Limited};
-use skep_proto::reason::Reason;
+use skep_proto::reason::{MAY_HAVE_HAPPENED, Reason};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, body::Body, transport::Channel};
@@ -294,7 +294,7 @@ async fn attempt(
             // The next call to this manager must not use the broken connection.
             context.pool.forget(addr);
             return Err(Failure::Unknown(Status::unavailable(format!(
-                "the manager at {addr} stopped responding and is no longer the leader; {path} may or may not have been carried out"
+                "the manager at {addr} stopped responding and is no longer the leader; {path} {MAY_HAVE_HAPPENED}"
             ))));
         }
     };
@@ -314,7 +314,7 @@ async fn attempt(
             } else {
                 Err(Failure::Unknown(Status::unavailable(format!(
                     "connection error: the connection to the leader at {addr} broke during {path}, \
-                     which may or may not have been carried out: {text}"
+                     which {MAY_HAVE_HAPPENED}: {text}"
                 ))))
             }
         }
@@ -346,10 +346,10 @@ impl From<Failure> for Status {
         match failure {
             Failure::NotSent(status) => status,
             Failure::Unknown(status) => Reason::OutcomeUnknown.attach(status),
-            Failure::Deadline => Reason::OutcomeUnknown.attach(Status::deadline_exceeded(
+            Failure::Deadline => Reason::OutcomeUnknown.attach(Status::deadline_exceeded(format!(
                 "the leader did not answer before the caller's deadline; \
-                 the call may or may not have been carried out",
-            )),
+                 the call {MAY_HAVE_HAPPENED}"
+            ))),
         }
     }
 }

@@ -5,9 +5,12 @@ use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, is_out_of_sequence},
 };
-use skep_proto::swarmkit::{
-    Cluster, ClusterSpec, KeyRotation, ListClustersRequest, Node, NodeSpec, UpdateClusterRequest,
-    UpdateNodeRequest,
+use skep_proto::{
+    skep::ManagerSupport,
+    swarmkit::{
+        Cluster, ClusterSpec, KeyRotation, ListClustersRequest, Node, NodeSpec,
+        UpdateClusterRequest, UpdateNodeRequest,
+    },
 };
 
 /// Maximum number of attempts of an update. Each conflict means that another update succeeded, so a
@@ -120,14 +123,18 @@ pub async fn pinned_volumes(
     Ok(volumes)
 }
 
-/// Whether the leader is a stock manager. A follower answers most calls itself if the leader lacks
-/// them, but not this one.
-pub async fn is_leader_stock(connection: &Connection) -> Result<bool, tonic::Status> {
-    match connection.deployments().wait_one_off(connection.request(Default::default())).await {
-        Ok(_) => Ok(false),
-        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(true),
-        // The command's own call gives the better refusal.
-        Err(status) if status.code() == tonic::Code::PermissionDenied => Ok(false),
-        Err(status) => Err(status),
+/// Returns what the managers can do: `All`, `LeaderOnly` or `StockLeader`.
+pub async fn manager_support(connection: &Connection) -> Result<ManagerSupport, Failure> {
+    let mut support = connection.status().await?.manager_support();
+    if support == ManagerSupport::NoLeader {
+        // A call to the leader waits for an election, or fails with the reason.
+        cluster(connection).await?;
+        support = connection.status().await?.manager_support();
     }
+    Ok(match support {
+        // The leader still refuses what the swarm cannot do.
+        ManagerSupport::Unspecified => ManagerSupport::All,
+        ManagerSupport::NoLeader => ManagerSupport::StockLeader,
+        known => known,
+    })
 }

@@ -221,7 +221,7 @@ impl Sequence {
                 "{others} will see the new files without a restart; 'skep up' restarts all"
             ));
         }
-        let may_stage = options.stored_project.leader_changes_files();
+        let may_stage = options.stored_project.has_only_skep_managers;
         Ok(Prepared { request, planned, volumes: Some(VolumeChanges { seeds, merges, may_stage }) })
     }
 

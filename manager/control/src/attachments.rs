@@ -63,10 +63,15 @@ impl AttachmentService {
     ) -> Result<R, Status> {
         self.store.update(transaction).await.map_err(|error| match error {
             UpdateError::Aborted(status) => status,
-            UpdateError::Refused(why) => reason::status(tonic::Code::Unavailable, format!("nothing was written: {why}"), why.reason()),
-            UpdateError::Unknown => Reason::OutcomeUnknown.attach(Status::unknown(
-                "leadership was lost while the attachment was written: it may or may not have been made",
-            )),
+            UpdateError::Refused(why) => reason::status(
+                tonic::Code::Unavailable,
+                format!("nothing was written: {why}"),
+                why.reason(),
+            ),
+            UpdateError::Unknown => Reason::OutcomeUnknown.attach(Status::unknown(format!(
+                "leadership was lost while the attachment was written: it {}",
+                reason::MAY_HAVE_HAPPENED
+            ))),
         })
     }
 }

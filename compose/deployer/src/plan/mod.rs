@@ -256,7 +256,8 @@ fn plan_as(
     replacements::mark_services(swarm, &content.services, &mut changes);
     changes.older_images = revisions.older_images(swarm, &content.services);
     changes.warnings.extend(changes.older_images.iter().cloned());
-    changes.changes_files = planner == Planner::Leader && revision::files::all_managers_can(tables);
+    changes.changes_files =
+        planner == Planner::Leader && skep_objects::node::stock_manager(tables).is_none();
     writers::check_rollback(tables, changes.rollback_to, &content.services, &left_in_target)?;
     if !prune {
         let specs = content.services.iter().filter_map(|service| service.spec.as_ref());

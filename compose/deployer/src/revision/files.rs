@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use prost::Message as _;
 use skep_objects::{
-    labels::FILES_DIGEST, node::stock_manager, service::update_phase::UpdatePhase,
-    settings::ServiceSettings, volumes::mounts,
+    labels::FILES_DIGEST, service::update_phase::UpdatePhase, settings::ServiceSettings,
+    volumes::mounts,
 };
 use skep_placement::pins;
 use skep_proto::{
@@ -55,11 +55,6 @@ pub enum Running {
 /// Returns the container label that changes whenever the project files in its volumes change.
 pub fn label(task: Option<&TaskSpec>) -> Option<&String> {
     task?.container()?.labels.get(FILES_DIGEST)
-}
-
-/// Whether each manager would change files when it leads. If not, clients must do that themselves.
-pub fn all_managers_can(tables: &Tables) -> bool {
-    stock_manager(tables).is_none()
 }
 
 /// Returns the file changes that a deployment has yet to make.

@@ -99,7 +99,10 @@ pub fn describe(service: &ServiceProgress) -> String {
 /// Returns the warnings for a deployment that has succeeded.
 pub fn warnings(items: &[Item]) -> Vec<String> {
     let warning = |item: &Item| match (&item.state, item.name()) {
-        (State::Failed(why), name) => Some(format!("optional {}", described(name, why))),
+        (State::Failed(why), name) => Some(format!(
+            "optional {} ('skep service ps {name}' shows its tasks)",
+            described(name, why)
+        )),
         (_, name) if item.has_no_nodes() => Some(format!(
             "service {name} has no tasks, because no node is suitable; see 'skep service explain {name}'"
         )),
@@ -109,7 +112,7 @@ pub fn warnings(items: &[Item]) -> Vec<String> {
 }
 
 fn described(name: &str, why: &str) -> String {
-    format!("service {name}: {} ('skep service ps {name}' shows its tasks)", shortened(why))
+    format!("service {name}: {}", shortened(why))
 }
 
 fn not_applied(items: &[Item]) -> String {

@@ -119,7 +119,7 @@ fn written<'t>(
             if text.is_empty() {
                 continue;
             }
-            if report.ignores(field) || context.lacks_holders {
+            if report.ignores(field) || context.has_stock_managers {
                 let why = "a manager is stock, and would drop it in an update";
                 report.lose(&entry, field, why, "finish the takeover");
                 continue;

@@ -86,7 +86,7 @@ pub fn assign(
 
 fn check_guest(draft: &Draft, owner: &str, context: &Context, report: &mut Report) {
     let entry = draft.entry.get("network_mode").unwrap_or(draft.entry.clone());
-    if context.lacks_holders {
+    if context.has_stock_managers {
         report.lose(&entry, "network_mode", OLD_MANAGER, UPGRADE);
     }
     if is_spread(draft) {
@@ -205,7 +205,7 @@ impl Reader<'_, '_, '_> {
 
     /// Returns whether the service gets the field. Otherwise it is dropped as asked, or refused.
     fn accepts(&mut self, entry: &Entry, field: &str) -> bool {
-        if self.report.ignores(field) || self.context.lacks_holders {
+        if self.report.ignores(field) || self.context.has_stock_managers {
             self.report.lose(entry, field, OLD_MANAGER, UPGRADE);
             return false;
         }

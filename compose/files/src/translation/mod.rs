@@ -132,10 +132,8 @@ pub struct Context {
     pub has_proxy: bool,
     /// The network on which that proxy reaches the sites of this project, and no other.
     pub project_network: ProjectNetwork,
-    /// Whether each manager that can lead has at least this version.
-    pub has_current_managers: bool,
-    /// Whether a manager that can lead would ignore holders, and ports on one address.
-    pub lacks_holders: bool,
+    /// Whether a stock manager may lead. It would ignore holders, and ports on one address.
+    pub has_stock_managers: bool,
     /// The folder whose paths the services mount, if they are not copied.
     pub in_place: Option<Folder>,
     /// The host names that containers have now, by the name of the service: those of Compose, or

@@ -89,7 +89,7 @@ fn on_address(
     let (why, instead) = if report.ignores("host_ip") {
         report.lose(entry, "host_ip", "", "");
         return Vec::new();
-    } else if context.lacks_holders {
+    } else if context.has_stock_managers {
         ("a manager is stock or older", "upgrade all managers")
     } else if first.published_port == 0 {
         ("it has no number on the node", "write ADDRESS:PORT:TARGET")

@@ -61,8 +61,7 @@ pub fn prepare(
         Some(running) => running.container().is_some_and(|container| {
             container.sysctls.get(KEEPALIVE_SYSCTL).is_some_and(|time| time == KEEPALIVE_SECONDS)
         }),
-        // An older manager would refuse it from a deployer.
-        None => context.has_current_managers,
+        None => !context.has_stock_managers,
     };
     if is_wanted && is_server(draft) {
         let sysctls = &mut draft.container.sysctls;

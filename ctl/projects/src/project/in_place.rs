@@ -48,7 +48,7 @@ pub async fn choose(
     }
 
     // The project starts to run in place here, so this machine must be a node.
-    if !stored_project.leader_changes_files() {
+    if !stored_project.has_only_skep_managers {
         let why =
             "--in-place does not work while the swarm has a stock manager; finish the takeover";
         return Err(Failure::Invalid(why.into()));

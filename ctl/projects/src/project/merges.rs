@@ -19,6 +19,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_ctl_operations::cluster::manager_support;
 use skep_deployer::{content::listed, history::Record};
 use skep_objects::{
     labels::FILES_DIGEST,
@@ -26,7 +27,10 @@ use skep_objects::{
     volumes::{mounts, spec_name},
 };
 use skep_proto::{
-    skep::{DeploymentPlan, MergeFilesRequest, MergedFiles, RestoreFilesRequest, StackFile},
+    skep::{
+        DeploymentPlan, ManagerSupport, MergeFilesRequest, MergedFiles, RestoreFilesRequest,
+        StackFile,
+    },
     swarmkit::ServiceSpec,
 };
 use skep_records::volume_files::changes;
@@ -343,7 +347,7 @@ pub async fn restore(
     plan: &DeploymentPlan,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    if plan.changes_files && !dry_run {
+    if !dry_run && manager_support(&session.connection).await? == ManagerSupport::All {
         return Ok(());
     }
 

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use skep_compose::Context;
 use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_ctl_operations::cluster::manager_support;
 use skep_proto::skep::{
-    GetProjectRequest, GetProjectResponse, ProjectRecord, project_record::Folder,
+    GetProjectRequest, GetProjectResponse, ManagerSupport, ProjectRecord, project_record::Folder,
 };
 use tonic::{Code, Status};
 
@@ -21,9 +22,13 @@ pub const LOCAL_VARIABLES: [&str; 7] = [
     "PWD",
 ];
 
-/// `None` under a stock leader.
 #[derive(Default)]
-pub struct StoredProject(Option<GetProjectResponse>);
+pub struct StoredProject {
+    /// `None` under a stock leader.
+    found: Option<GetProjectResponse>,
+    /// Whether each manager that can become the leader runs Skep.
+    pub has_only_skep_managers: bool,
+}
 
 impl StoredProject {
     pub async fn read(
@@ -31,13 +36,18 @@ impl StoredProject {
         stack: &str,
         folder_id: &str,
     ) -> Result<StoredProject, Failure> {
-        match get(connection, stack, folder_id).await {
-            Ok(found) => Ok(StoredProject(Some(found))),
+        let (found, support) =
+            tokio::join!(get(connection, stack, folder_id), manager_support(connection));
+        match found {
+            Ok(found) => Ok(StoredProject {
+                found: Some(found),
+                has_only_skep_managers: support? == ManagerSupport::All,
+            }),
             // The deployment of a user without rights is refused with a better message.
             Err(status)
                 if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
             {
-                Ok(StoredProject(None))
+                Ok(StoredProject::default())
             }
             Err(status) => Err(Failure::call(format!("read the project {stack}"))(status)),
         }
@@ -45,14 +55,14 @@ impl StoredProject {
 
     /// Returns the stored variables, except those that apply only to the local machine.
     pub fn variables(&self) -> BTreeMap<String, String> {
-        let stored = self.0.as_ref().and_then(|found| found.variables.clone());
+        let stored = self.found.as_ref().and_then(|found| found.variables.clone());
         let mut values = stored.unwrap_or_default().values;
         values.retain(|name, _| !LOCAL_VARIABLES.contains(&name.as_str()));
         values
     }
 
     pub fn record(&self) -> Option<&ProjectRecord> {
-        self.0.as_ref()?.record.as_ref()
+        self.found.as_ref()?.record.as_ref()
     }
 
     /// Returns the folder whose paths the services mount in place, if there is one.
@@ -60,21 +70,15 @@ impl StoredProject {
         self.record()?.in_place.clone()
     }
 
-    /// Returns whether every manager that can become the leader is able to change the files in
-    /// volumes itself.
-    pub fn leader_changes_files(&self) -> bool {
-        self.0.as_ref().is_some_and(|found| found.changes_files)
-    }
-
     /// Returns the stack that was deployed from the same folder, if this stack is new.
     pub fn stack_of_folder(&self) -> Option<&str> {
-        Some(self.0.as_ref()?.stack_of_folder.as_str()).filter(|stack| !stack.is_empty())
+        Some(self.found.as_ref()?.stack_of_folder.as_str()).filter(|stack| !stack.is_empty())
     }
 
     /// Builds the part of a translation's context that comes from the stored project.
     pub fn context(&self) -> Context {
-        let Some(found) = &self.0 else {
-            return Context { lacks_holders: true, ..Context::default() };
+        let Some(found) = &self.found else {
+            return Context { has_stock_managers: true, ..Context::default() };
         };
         let mut record = found.record.clone().unwrap_or_default();
         if record.salt.is_empty() {
@@ -87,8 +91,7 @@ impl StoredProject {
         Context {
             record,
             volume_files: Some(lists.collect()),
-            has_current_managers: found.changes_files,
-            lacks_holders: !found.has_holders,
+            has_stock_managers: !self.has_only_skep_managers,
             ipvs: found.ipvs.unwrap_or_default(),
             project_network: found.project_network.clone().unwrap_or_default(),
             has_plain_workers: found.has_plain_workers,

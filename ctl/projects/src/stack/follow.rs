@@ -303,10 +303,10 @@ pub async fn follow(
         format!("deployment {number} continues: see 'skep stack status {stack}'")
     };
     let separator = if pending.is_empty() { "" } else { ": " };
-    Err(Failure::Rollout(format!(
-        "{why}{separator}{}; {next}, or end it with 'skep stack cancel {stack}'",
-        one_line(&pending)
-    )))
+    Err(Failure::Deployment {
+        cause: format!("{why}{separator}{}", one_line(&pending)),
+        advice: format!("; {next}, or end it with 'skep stack cancel {stack}'"),
+    })
 }
 
 /// Whether canaries wait for the operator, and all other services have converged or wait for them.
@@ -392,10 +392,14 @@ async fn outcome(
         }
         _ => format!("see 'skep stack ps {stack}'"),
     };
-    Err(Failure::Rollout(format!(
-        "stack {stack} did not converge: {}; {hint}",
-        one_line(&deployment.error)
-    )))
+    let mut applied = deployment.progress.iter().filter(|service| !service.summary.is_empty());
+    let failed = applied.find(|service| !service.has_converged && !service.trouble.is_empty());
+    let tasks = failed
+        .map(|service| format!(" ('skep service ps {}' shows its tasks)", one_line(&service.name)));
+    Err(Failure::Deployment {
+        cause: format!("stack {stack} did not converge: {}", one_line(&deployment.error)),
+        advice: format!("{}; {hint}", tasks.unwrap_or_default()),
+    })
 }
 
 /// Counts the services that a deployment applies.

@@ -2,9 +2,9 @@
 //! one on another node, or run it apart from the data.
 
 use skep_ctl_base::{connect::Connection, errors::Failure, wait::Wait};
-use skep_ctl_operations::cluster::is_leader_stock;
+use skep_ctl_operations::cluster::manager_support;
 use skep_deployer::steps::is_step;
-use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
+use skep_proto::skep::{DeploymentRequest, ManagerSupport, deployment_request::Source};
 
 use super::deployments;
 
@@ -26,7 +26,6 @@ pub async fn check_leader(
 /// Whether the leader knows steps, data groups and the kinds of stacks. A stock leader does not.
 pub async fn knows_projects(connection: &Connection) -> Result<bool, Failure> {
     deployments::check_reachable(connection).await?;
-    let ask =
-        async || is_leader_stock(connection).await.map_err(Failure::call("submit the deployment"));
-    Ok(!Wait::new(None, false).retry(ask).await?)
+    let support = Wait::new(None, false).retry(async || manager_support(connection).await).await?;
+    Ok(support != ManagerSupport::StockLeader)
 }

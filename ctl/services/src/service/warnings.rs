@@ -1,7 +1,7 @@
 //! Warnings about the spec of a service that is created or changed.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
-use skep_ctl_operations::cluster::is_leader_stock;
+use skep_ctl_operations::cluster::manager_support;
 use skep_deployer::{losses, revision::older_image_warning};
 use skep_objects::{
     backups::BackupPolicy,
@@ -14,7 +14,7 @@ use skep_objects::{
 };
 use skep_placement::data_warnings::{NO_REPOSITORY, not_the_cluster_volume};
 use skep_proto::{
-    skep::{ListImageUpdatesRequest, ListLocalVolumesRequest, PlanWritersRequest},
+    skep::{ListImageUpdatesRequest, ListLocalVolumesRequest, ManagerSupport, PlanWritersRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
 use skep_records::image_updates::image_of;
@@ -49,7 +49,9 @@ pub async fn print(connection: &Connection, service: &Service) {
         .map(|setting| setting.label)
         .filter(|label| labels::has(service, label))
         .collect();
-    if !ignored.is_empty() && is_leader_stock(connection).await.unwrap_or(false) {
+    if !ignored.is_empty()
+        && matches!(manager_support(connection).await, Ok(ManagerSupport::StockLeader))
+    {
         eprintln!(
             "Warning: the leader is a stock manager, and ignores {}; finish the takeover",
             ignored.join(", ")

@@ -141,6 +141,10 @@ impl Authority for SimulatedCa {
 
     async fn check(&self, name: &str, token: &str) -> Option<CheckProblem> {
         let text = "the challenge has no answer".to_owned();
-        (!self.is_answered(name, token, token)).then_some(CheckProblem { address: None, text })
+        (!self.is_answered(name, token, token)).then_some(CheckProblem {
+            address: None,
+            is_other_server: false,
+            text,
+        })
     }
 }

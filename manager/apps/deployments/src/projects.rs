@@ -2,7 +2,6 @@
 //! of `skep env`.
 
 use prost::Message as _;
-use skep_deployer::revision::files;
 use skep_objects::node::{engine_version, has_no_engine, machines};
 use skep_placement::pins;
 use skep_proto::{
@@ -48,13 +47,14 @@ pub fn get(
     for list in &mut volume_files {
         list.is_replaced = pins::replaced_at(tables, &list.volume)? != list.replaced_at;
     }
+    let has_only_skep = skep_objects::node::stock_manager(tables).is_none();
     Ok(GetProjectResponse {
         stack_of_folder: is_unknown.then(of_folder).flatten().unwrap_or_default().stack,
         record,
         variables: skep_records::get(tables, &[stack])?,
         volume_files,
-        changes_files: files::all_managers_can(tables),
-        has_holders: skep_objects::node::stock_manager(tables).is_none(),
+        changes_files: has_only_skep,
+        has_holders: has_only_skep,
         newest_engine: versions.max().unwrap_or(0),
         ipvs: Some(skep_objects::node::ipvs::support(tables)),
         project_network: skep_records::proxy_networks::of_stack(tables, stack),

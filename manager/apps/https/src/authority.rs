@@ -6,9 +6,6 @@ use skep_proto::skep::AcmeAccount;
 
 use crate::error::Result;
 
-/// The words of a [`CheckProblem`] if the name is reached, and the answer is wrong.
-pub const OTHER_SERVER: &str = "a server answers that does not have this swarm's challenges";
-
 /// How the swarm proves that it controls a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
@@ -23,6 +20,8 @@ pub enum Method {
 pub struct CheckProblem {
     /// The address of the name that has failed, if it has any.
     pub address: Option<IpAddr>,
+    /// Whether a server answers there, but not with the challenge.
+    pub is_other_server: bool,
     /// Describes the problem, and how to fix it.
     pub text: String,
 }

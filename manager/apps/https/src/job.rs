@@ -8,9 +8,7 @@ use skep_records::https as stored;
 use skep_store::Tables;
 
 use crate::{
-    Https, adoption,
-    authority::OTHER_SERVER,
-    dns,
+    Https, adoption, dns,
     error::Result,
     order,
     requests::{RECORDS_MAX, modify},
@@ -98,16 +96,7 @@ pub async fn run(
     match job {
         Job::Order => order::run(https, account, record.clone()).await,
         Job::Check => {
-            let mut problem = check(https, name, token).await.unwrap_or_default();
-            // While Traefik still answers challenges itself, another server's answer is expected.
-            // That ends when the operator removes Traefik's resolver, as the last step of the
-            // migration.
-            if problem.contains(OTHER_SERVER)
-                && https.now() + CHECK_LIFETIME < record.renew_at
-                && Sites::of(&https.store.view()).traefiks.answer_challenges()
-            {
-                problem.clear();
-            }
+            let problem = check(https, record, token).await.unwrap_or_default();
             if problem == record.check_problem {
                 return Ok(());
             }
@@ -146,7 +135,8 @@ pub async fn run(
 }
 
 /// Checks whether an order for the name could pass validation. Returns the problem, if any.
-async fn check(https: &Https, name: &str, token: &str) -> Option<String> {
+async fn check(https: &Https, record: &SiteCertificate, token: &str) -> Option<String> {
+    let name = &record.name;
     match dns::locate(https, name).await {
         Ok(Some(_)) => return None,
         Ok(None) => {}
@@ -154,7 +144,12 @@ async fn check(https: &Https, name: &str, token: &str) -> Option<String> {
     }
     let problem = https.authority.check(name, token).await?;
     let down = problem.address.and_then(|address| down_machine(&https.store.view(), address));
-    Some(down.unwrap_or(problem.text))
+    // While Traefik still answers challenges itself, another server's answer is expected. That ends
+    // when the operator removes Traefik's resolver, as the last step of the migration.
+    let is_expected = problem.is_other_server
+        && https.now() + CHECK_LIFETIME < record.renew_at
+        && Sites::of(&https.store.view()).traefiks.answer_challenges();
+    down.or((!is_expected).then_some(problem.text))
 }
 
 /// Returns an explanation if `address` belongs to a machine that is down. The CA tries only one

@@ -54,10 +54,7 @@ use futures::future::BoxFuture;
 use skep_ca::Clock;
 use skep_store::Store;
 
-pub use self::{
-    adoption::names_without_certificate, error::HttpsError, obstacles::NO_RUNNING_PROXY,
-    proxies::Nodes,
-};
+pub use self::{adoption::names_without_certificate, error::HttpsError, proxies::Nodes};
 
 /// The parts that the loops and the service share. Cheap to clone.
 #[derive(Clone)]

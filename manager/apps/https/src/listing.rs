@@ -32,7 +32,18 @@ pub fn list(
     request: &ListCertificatesRequest,
     now: i64,
 ) -> Vec<CertificateSummary> {
-    let sites = Sites::of(tables);
+    list_assuming(tables, request, now, false)
+}
+
+/// Lists like [`list`]. If the proxy `may_run`, it is no problem that none of its tasks is running.
+pub fn list_assuming(
+    tables: &Tables,
+    request: &ListCertificatesRequest,
+    now: i64,
+    may_run: bool,
+) -> Vec<CertificateSummary> {
+    let mut sites = Sites::of(tables);
+    sites.proxy_obstacles.may_run = may_run;
     let is_selected = |name: &&String| {
         let owner = sites.owners.get(*name);
         (request.names.is_empty() || request.names.contains(name))

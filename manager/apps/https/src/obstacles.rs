@@ -11,12 +11,11 @@ use skep_store::Object as _;
 
 use crate::{adoption::Traefiks, sites::Sites};
 
-/// The beginning of the obstacle if the proxy has no running task.
-pub const NO_RUNNING_PROXY: &str = "no proxy is running";
-
 /// The obstacles that all names share. Each reads the proxies of all nodes, so it is found once.
 #[derive(Default)]
 pub struct ProxyObstacles {
+    /// Whether a proxy without a running task may still serve.
+    pub may_run: bool,
     not_running: OnceLock<Option<String>>,
     on_worker: OnceLock<Option<String>>,
 }
@@ -29,8 +28,8 @@ fn find_proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
     let Some(proxy) = sites.proxies.first() else {
         return Some(no_proxy(&sites.traefiks));
     };
-    (!sites.proxy_tasks().any(is_running)).then(|| {
-        format!("{NO_RUNNING_PROXY}; see 'skep service explain {}'", names::service(proxy))
+    (!sites.proxy_obstacles.may_run && !sites.proxy_tasks().any(is_running)).then(|| {
+        format!("no proxy is running; see 'skep service explain {}'", names::service(proxy))
     })
 }
 

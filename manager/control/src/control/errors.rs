@@ -6,7 +6,7 @@
 //! version is Unknown with the text "update out of sequence".
 
 use skep_objects::{quote::shown, volumes::cluster_volumes::EngineTooOld};
-use skep_proto::reason::{self, Reason};
+use skep_proto::reason::{self, MAY_HAVE_HAPPENED, Reason};
 use skep_raft_group::RaftGroupError;
 use skep_records::{ReadError, RecordError};
 use skep_store::{Kind, Refusal, StoreError, UpdateError};
@@ -57,7 +57,7 @@ pub enum ControlError {
     Refused(Refusal),
     /// The write may or may not have been made.
     #[error(
-        "leadership was lost while the write was in flight: it may or may not have been made; look before trying again"
+        "leadership was lost while the write was in flight: it {MAY_HAVE_HAPPENED}; look before trying again"
     )]
     Unknown,
     /// The raft group did not confirm that this manager is up to date.
@@ -244,7 +244,7 @@ mod tests {
             (
                 ControlError::Unknown,
                 Code::Unknown,
-                "leadership was lost while the write was in flight: it may or may not have been made; look before \
+                "leadership was lost while the write was in flight: it may or may not have been carried out; look before \
                  trying again",
             ),
             (

@@ -5,7 +5,7 @@ use skep_diagnosis::{
 };
 use skep_docker_json::words::capitalized;
 use skep_https::{
-    NO_RUNNING_PROXY, listing,
+    listing,
     route_problems::{self, Kind},
 };
 use skep_objects::node::machines;
@@ -19,15 +19,9 @@ const ID: Id = Id::Https;
 pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let now = skep_https::seconds(facts.now);
-    let mut all = listing::list(tables, &Default::default(), now);
+    let may_proxy_run = machines(tables).any(|node| has_frozen_engine(facts, node));
+    let mut all = listing::list_assuming(tables, &Default::default(), now, may_proxy_run);
     all.retain(|summary| summary.status() != Status::Unused);
-    // The proxy may still run there.
-    if machines(tables).any(|node| has_frozen_engine(facts, node)) {
-        for summary in &mut all {
-            summary.route_problems.retain(|problem| !problem.starts_with(NO_RUNNING_PROXY));
-            summary.problems.retain(|problem| !problem.starts_with(NO_RUNNING_PROXY));
-        }
-    }
     let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(tables, summary, now)));
     found.sort_by_key(|finding| finding.severity);
     found.truncate(LISTED_MAX);

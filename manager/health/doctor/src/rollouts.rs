@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep_diagnosis::{ActionKind, Finding, Id, Risk, title};
 use skep_objects::{
     labels, names,
-    service::update_phase::{UpdatePhase, last_error},
+    service::update_phase::{self, UpdatePhase, last_error},
     task::{containers::tasks_of, is_alive, successor::REPLACES_LABEL},
 };
 use skep_proto::swarmkit::{Service, Task};
@@ -107,8 +107,8 @@ pub fn unresolved_rollback<'t>(tables: &'t Tables, service: &'t Service) -> Opti
 pub fn rollback_cause<'t>(tables: &'t Tables, service: &'t Service) -> Option<&'t str> {
     let tasks = tasks_of(tables, service);
     let abandoned = tasks.filter(|task| task.spec_version != service.spec_version);
-    let stated = service.update_status.as_ref()?.message.split_once(" due to ");
-    last_error(service, abandoned).or(stated.map(|(_, cause)| cause))
+    service.update_status.as_ref()?;
+    last_error(service, abandoned).or(update_phase::cause(service))
 }
 
 /// Returns the error of a new task that holds up an update, while the old task waits for it.

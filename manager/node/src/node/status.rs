@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use skep_ca::UnlockKey;
+use skep_objects::node::manager_support;
 use skep_proto::skep::{GetKeysResponse, GetStatusResponse, ManagerPeer};
 
 use super::{Node, NodeError};
@@ -26,7 +27,11 @@ impl Node {
                 status.is_leader = manager.leads();
                 status.listen_addr = manager.listen_addr().to_string();
                 status.advertise_addr = self.advertised_addr();
-                let members = manager.raft().status().members.clone();
+                let raft = manager.raft().status();
+                let members = &raft.members;
+                let leader = members.members().find(|member| Some(member.raft_id) == raft.leader);
+                let leader_id = leader.map(|member| member.node_id.as_str());
+                status.set_manager_support(manager_support(&manager.view(), leader_id));
                 let peer = |member: &skep_raft::Member| ManagerPeer {
                     node_id: member.node_id.clone(),
                     addr: member.addr.clone(),

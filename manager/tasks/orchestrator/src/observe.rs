@@ -25,7 +25,7 @@ use skep_proto::{
 use skep_store::{Change, Commit, Event};
 
 use super::{
-    cluster_volumes::waits_for_revision,
+    cluster_volumes::waits_for_release,
     nodes::{is_unavailable, matters},
     reaper::{history_limit, is_deletable},
     reconcile_state::{ReconcileState, TrackedService},
@@ -148,7 +148,7 @@ impl ReconcileState {
             return job || self.in_progress.contains(&at) || old.is_some_and(is_wanted);
         };
         let has_begun = |test: fn(&Task) -> bool| test(new) && !old.is_some_and(test);
-        if has_begun(must_stop) || has_begun(waits_for_revision) || has_begun(strays::is_replaced) {
+        if has_begun(must_stop) || has_begun(waits_for_release) || has_begun(strays::is_replaced) {
             return true;
         }
         let turned =

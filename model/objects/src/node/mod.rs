@@ -8,6 +8,7 @@ pub mod plugins;
 use skep_proto::{
     lost_nodes::held_reason,
     pairing,
+    skep::ManagerSupport,
     swarmkit::{Node, NodeDescription, NodeRole, node_spec::Availability, node_status::State},
     version::{self, TooOld},
 };
@@ -99,6 +100,18 @@ pub fn is_engine(node: &Node) -> bool {
 pub fn stock_manager(tables: &Tables) -> Option<&Node> {
     let mut managers = tables.find::<Node>(By::Role(NodeRole::Manager)).map(|node| &**node);
     managers.find(|node| is_engine(node))
+}
+
+/// Returns what the managers can do, given the node ID of the leader.
+pub fn manager_support(tables: &Tables, leader_id: Option<&str>) -> ManagerSupport {
+    if stock_manager(tables).is_none() {
+        return ManagerSupport::All;
+    }
+    match leader_id.map(|id| tables.get_text::<Node>(id).is_some_and(|node| is_engine(node))) {
+        Some(true) => ManagerSupport::StockLeader,
+        Some(false) => ManagerSupport::LeaderOnly,
+        None => ManagerSupport::NoLeader,
+    }
 }
 
 /// Fails if the node has last reported a release of Skep that is too old.

@@ -109,3 +109,17 @@ pub fn last_error<'t>(service: &Service, tasks: impl Iterator<Item = &'t Task>) 
     });
     failures.max().map(|(_, error)| error)
 }
+
+/// SwarmKit's status has no field for the cause of a pause or a rollback. Stock managers write it
+/// into the message, after these words.
+const BEFORE_CAUSE: &str = " due to ";
+
+/// Builds the message of a status, such as `update paused due to …`.
+pub fn with_cause(what: &str, cause: &str) -> String {
+    format!("{what}{BEFORE_CAUSE}{cause}")
+}
+
+/// Returns the cause in the status of a service's update, if it has one.
+pub fn cause(service: &Service) -> Option<&str> {
+    Some(service.update_status.as_ref()?.message.split_once(BEFORE_CAUSE)?.1)
+}

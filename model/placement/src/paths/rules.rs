@@ -79,14 +79,14 @@ pub fn on_one_node(paths: &[HostPath], had: &[String], here: &Host, others: &[Ho
         let with_data = names(others, |host| host.state(index) == Some(Filled));
         let silent = names(others, |host| host.answer == Answer::Silent);
         let why = if is_device(path) && !may_create {
-            format!("which {name} lacks; {CONNECT_DEVICE}")
+            format!(", which {name} lacks; {CONNECT_DEVICE}")
         } else if had.contains(path) {
-            format!("which {name} has had, and lacks now; mount its disk, or create it there")
+            format!(", which {name} has had, and lacks now; mount its disk, or create it there")
         } else if !may_create {
-            format!("which {name} lacks; create it there")
+            format!(", which {name} lacks; create it there")
         } else if let Some(other) = with_data {
             format!(
-                "which has files on {other}, but the task must run on {name}; copy them there, or create the folder there"
+                ", which has files on {other}, but the task must run on {name}; copy them there, or create the folder there"
             )
         } else if let Some(other) = silent {
             may_be_on(&other, name)
@@ -134,20 +134,21 @@ pub fn choose(paths: &[HostPath], hosts: &[Host]) -> Verdict {
             wait(path, &may_be_on(&other, best.map_or("another node", |host| &host.name)))
         }
         (Some(host), None) if host.fits => host.run(paths),
-        (Some(host), None) => {
-            wait(path, &format!("which is not created, because {} cannot take the task", host.name))
-        }
+        (Some(host), None) => wait(
+            path,
+            &format!(", which is not created, because {} cannot take the task", host.name),
+        ),
         (None, None) if known().next().is_none() => wait(
             path,
-            "or another one, which every engine has rejected; create it on a node or install skepd there, and deploy again",
+            " or another one, which every engine has rejected; create it on a node or install skepd there, and deploy again",
         ),
         (None, None) if !nowhere.is_empty() && is_device(path) => {
-            wait(path, &format!("which no node has; {CONNECT_DEVICE}"))
+            wait(path, &format!(", which no node has; {CONNECT_DEVICE}"))
         }
         (None, None) if !nowhere.is_empty() && !may_create => {
-            wait(path, "which no node has; create it on the node that should run the task")
+            wait(path, ", which no node has; create it on the node that should run the task")
         }
-        (None, None) => wait(path, "and its others, which are not on one node; copy them to one"),
+        (None, None) => wait(path, " and its others, which are not on one node; copy them to one"),
     }
 }
 
@@ -157,13 +158,13 @@ fn is_device(path: &str) -> bool {
 
 fn may_be_on(other: &str, here: &str) -> String {
     format!(
-        "which may have data on {other}, which cannot be asked now; bring that back or remove it, or create the path on {here}"
+        ", which may have data on {other}, which cannot be asked now; bring that back or remove it, or create the path on {here}"
     )
 }
 
+/// `why` continues the sentence after the path, with its own comma or space.
 fn wait(path: &str, why: &str) -> Verdict {
-    let separator = if why.starts_with("which") { "," } else { "" };
-    Verdict::Wait(format!("{}{separator} {why}", bare(path)))
+    Verdict::Wait(format!("{}{why}", bare(path)))
 }
 
 fn names(hosts: &[Host], is_meant: impl Fn(&Host) -> bool) -> Option<String> {

@@ -88,7 +88,7 @@ fn an_address_that_cannot_work_is_refused_or_ignored_as_asked() {
         assert_eq!(up.label("web", RESERVED_ADDRESSES), None);
     }
 
-    let stock = Context { lacks_holders: true, ..Context::default() };
+    let stock = Context { has_stock_managers: true, ..Context::default() };
     assert!(project(FIXED, "", LAN).refusals(&stock)[0].contains("finish the takeover"));
 }
 

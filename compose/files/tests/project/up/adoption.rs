@@ -45,7 +45,7 @@ fn the_label_of_a_new_service_says_that_its_replicas_have_the_default_names() {
 #[test]
 fn a_running_service_keeps_its_host_name_and_its_tasks_also_after_down() {
     let before = service(DATA).up();
-    let context = Context { has_current_managers: true, ..named("1=3f2a", before.deployed()) };
+    let context = named("1=3f2a", before.deployed());
     let after = service(DATA).up_with(&context);
     assert_eq!(after.spec("web").task, before.spec("web").task);
     assert_eq!(after.label("web", HOST_NAMES), Some("1=3f2a"));
@@ -67,7 +67,7 @@ fn an_own_name_replaces_an_adopted_one_only_if_the_server_listens_on_it() {
 
 #[test]
 fn a_new_service_with_data_keeps_idle_connections_open() {
-    let new = Context { has_current_managers: true, ..Context::default() };
+    let new = Context::default();
     let time = |fields: &str, context: &Context| {
         container(service(fields).up_with(context).spec("web")).sysctls.remove(KEEPALIVE_SYSCTL)
     };

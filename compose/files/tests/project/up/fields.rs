@@ -59,7 +59,7 @@ fn no_port_is_opened_wider_than_the_file_says() {
     assert_eq!(up.label("web", STICKY), Some("true"));
     assert_lines(&up.notes, &["port 1 is not open on ::1, because it has no number"]);
 
-    let mixed = Context { lacks_holders: true, ..Context::default() };
+    let mixed = Context { has_stock_managers: true, ..Context::default() };
     assert_lines(&files.refusals(&mixed), &["compose.yaml:9: services.web.ports"]);
     let up = files.up_with(&Context { ignored: vec!["host_ip".into()], ..Context::default() });
     assert_eq!(up.label("web", LOCAL_PORTS), None);

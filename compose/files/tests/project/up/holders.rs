@@ -32,7 +32,7 @@ fn only_a_value_with_an_effect_makes_a_holder() {
 
     let ignored = vec!["privileged".into(), "pid".into()];
     assert_eq!(fields(&files.up_with(&Context { ignored, ..Context::default() }), "web"), None);
-    let mixed = Context { lacks_holders: true, ..Context::default() };
+    let mixed = Context { has_stock_managers: true, ..Context::default() };
     assert_lines(&files.refusals(&mixed), &["upgrade all managers", "upgrade all managers"]);
 }
 

@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::authority::{CheckProblem, OTHER_SERVER};
+use crate::authority::CheckProblem;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESSES_MAX: usize = 8;
@@ -20,22 +20,22 @@ const ADDRESSES_MAX: usize = 8;
 pub async fn problem(name: &str, token: &str) -> Option<CheckProblem> {
     let Ok(Ok(addrs)) = timeout(STEP_TIMEOUT, lookup_host((name, 80))).await else {
         let text = "the name has no DNS record; point it at the machines that run the proxy";
-        return Some(CheckProblem { address: None, text: text.into() });
+        return Some(CheckProblem { address: None, is_other_server: false, text: text.into() });
     };
     let addrs = BTreeSet::from_iter(addrs).into_iter().take(ADDRESSES_MAX);
-    let problems = addrs.map(|addr| async move {
-        Some(CheckProblem { address: Some(addr.ip()), text: problem_at(addr, name, token).await? })
-    });
+    let problems = addrs.map(|addr| problem_at(addr, name, token));
     join_all(problems).await.into_iter().flatten().next()
 }
 
-async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String> {
+async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<CheckProblem> {
     let ip = addr.ip();
-    match timeout(STEP_TIMEOUT, TcpStream::connect(addr)).await {
+    let connected = timeout(STEP_TIMEOUT, TcpStream::connect(addr)).await;
+    let is_other_server = matches!(connected, Ok(Ok(_)));
+    let text = match connected {
         Ok(Ok(_)) if is_answered(addr, name, token).await == Some(true) => None,
         Ok(Ok(_)) => Some(format!(
-            "its DNS record points to {ip}, where {OTHER_SERVER}; correct the record, or the \
-             options of your own Traefik"
+            "its DNS record points to {ip}, where a server answers that does not have this swarm's \
+             challenges; correct the record, or the options of your own Traefik"
         )),
         // This machine has no IPv6, which says nothing about the proxy.
         Ok(Err(error))
@@ -54,7 +54,8 @@ async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String>
             "its DNS record points to {ip}, which does not answer: the machine is down, or a \
              firewall drops the requests to port 80"
         )),
-    }
+    };
+    Some(CheckProblem { address: Some(ip), is_other_server, text: text? })
 }
 
 async fn is_answered(addr: SocketAddr, name: &str, token: &str) -> Option<bool> {

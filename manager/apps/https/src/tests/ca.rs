@@ -188,6 +188,7 @@ impl Authority for Outside {
         self.request(|state, _| {
             (state.is_behind_nat || !state.resolves(name)).then(|| CheckProblem {
                 address: Some(ADDRESS.into()),
+                is_other_server: false,
                 text: "port 80 is closed".into(),
             })
         })

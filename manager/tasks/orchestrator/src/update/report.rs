@@ -1,7 +1,10 @@
 //! Writes the state of an update into its service's status.
 //! The texts are SwarmKit's, which tools show.
 
-use skep_objects::service::{spec_change::stored_spec, update_phase::UpdatePhase};
+use skep_objects::service::{
+    spec_change::stored_spec,
+    update_phase::{UpdatePhase, with_cause},
+};
 use skep_proto::{
     ids::{ServiceId, TaskId},
     prost_types::Timestamp,
@@ -66,7 +69,7 @@ pub(in super::super) fn write(
             return fail(tx, service, FailureAction::Pause, &failure);
         }
         UpdateOutcome::RollbackPaused(task) => {
-            pause(&mut service, format!("rollback paused due to {}", failure_of(tx, task)));
+            pause(&mut service, with_cause("rollback paused", &failure_of(tx, task)));
         }
         UpdateOutcome::RolledBack(task) => {
             let failure = failure_of(tx, task);
@@ -114,12 +117,12 @@ pub(super) fn fail(
             format!("{failure}: the update had completed before, so it is not rolled back")
         }
         FailureAction::Rollback if service.previous_spec.is_some() => {
-            return roll_back(tx, service, format!("update rolled back due to {failure}"));
+            return roll_back(tx, service, with_cause("update rolled back", &failure));
         }
         FailureAction::Rollback => format!("{failure}: there is no previous spec to roll back to"),
         FailureAction::Pause | FailureAction::Continue => failure.to_owned(),
     };
-    pause(&mut service, format!("update paused due to {why}"));
+    pause(&mut service, with_cause("update paused", &why));
     store(tx, service)
 }
 

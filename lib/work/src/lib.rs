@@ -12,6 +12,7 @@ mod attempts;
 pub mod backoff;
 pub mod failures;
 pub mod long_timers;
+mod pace;
 mod retry;
 mod workers;
 
@@ -19,6 +20,7 @@ pub use self::{
     activity::Activity,
     attempts::{Attempts, Failure},
     backoff::Policy,
+    pace::Pace,
     retry::Retry,
     workers::{Next, Wakes, Worker, Workers},
 };

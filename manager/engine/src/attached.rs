@@ -11,10 +11,11 @@ use futures::future::join_all;
 use serde_json::json;
 use skep_docker_client::{Container, Engine, EngineError, NetworkSettings};
 use skep_node::daemon::{Daemon, State};
+use skep_work::Pace;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
-use crate::{local_engine::unit, pace::Pace};
+use crate::local_engine::unit;
 
 /// The interval between searches while containers change, or while one waits for the swarm.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,9 +10,8 @@ use std::{
 use skep_holder::TUNNELS;
 use skep_host::{replace_file, spawn_blocking};
 use skep_objects::task::holder::FILES;
+use skep_work::Pace;
 use tracing::debug;
-
-use crate::pace::Pace;
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/skep-holder"));
 /// The intervals between copies of the records, while containers change and otherwise.

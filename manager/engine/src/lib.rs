@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+mod activity;
 mod attached;
 mod containers;
 mod disks;
@@ -24,7 +25,6 @@ mod local_ports;
 mod machine;
 mod net_namespace;
 mod overlays;
-mod pace;
 mod plugins;
 mod proxy;
 mod registry;

@@ -35,6 +35,7 @@ use skep_proto::skep::{
     ReservedSubnets,
 };
 use skep_routes::reservations;
+use skep_work::Pace;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -42,11 +43,10 @@ use self::answer::Answerer;
 use crate::{
     foreign_writers,
     images::Images,
-    local_engine::EngineConfig,
+    local_engine::{EngineConfig, unit},
     local_ports,
     machine::Machine,
     overlays,
-    pace::Pace,
     proxy::Proxy,
     published_ports,
     registry::{self, Connections},
@@ -133,7 +133,12 @@ fn serve(
         local_ports::run(engine.clone(), state_dir.to_owned(), wanted_ports, report.clone());
     let (subnets, wanted_subnets) = watch::channel(ReservedSubnets::default());
     let reserving = reservations::run(state_dir.to_owned(), wanted_subnets, report.clone());
-    let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
+    let volumes = Arc::new(Volumes::new(
+        engine.clone(),
+        |socket| Box::pin(unit::is_stopped(socket)),
+        state_dir.to_owned(),
+        report.clone(),
+    ));
     let site_checks = {
         let (proxy, report) = (proxy.clone(), report.clone());
         async move { proxy.check_sites(report).await }

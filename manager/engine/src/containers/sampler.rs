@@ -8,6 +8,7 @@ use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
 use skep_docker_client::{ContainerSummary, Engine, EngineError, Stats};
 use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
+use skep_work::Pace;
 use tokio::{
     net::UnixStream,
     sync::watch,
@@ -23,7 +24,6 @@ use crate::{
     disks::{Folders, space},
     local_engine::unit,
     machine::{Machine, large_logs, load::LoadMeter},
-    pace::Pace,
     volumes::anonymous,
 };
 

@@ -15,13 +15,13 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skep_docker_client::{Engine, EngineError, optional};
 use skep_proto::skep::{ImageCommand, NodeImages};
+use skep_work::Pace;
 use tracing::debug;
 
 use self::record::{Record, tags};
 use crate::{
     disks::{self, Folders},
     local_engine::unit,
-    pace::Pace,
 };
 
 /// The containers of tasks stay for some updates, and the engine remembers 256 events.

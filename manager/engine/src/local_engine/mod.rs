@@ -42,14 +42,14 @@ use skep_node::{
     engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
 };
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
+use skep_work::Pace;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use self::{follower::Follower, problem::Problem};
 use crate::{
-    containers, machine::Machine, pace::Pace, plugins::EnginePlugins, published_ports::Dockerd,
-    strays::Strays,
+    containers, machine::Machine, plugins::EnginePlugins, published_ports::Dockerd, strays::Strays,
 };
 
 /// Interval for noticing that an engine was reset or joined another swarm.
@@ -98,7 +98,7 @@ pub fn start(
     Box::pin(async move {
         match engine {
             Some(engine) => {
-                let (pace, socket) = (Pace::new(), Engine::new(&engine.config.socket));
+                let (pace, socket) = (Pace::default(), Engine::new(&engine.config.socket));
                 let strays = Arc::new(Strays::new(socket.clone(), engine.config.access));
                 let calls =
                     containers::run(&daemon, &engine.config, &engine.machine, &strays, &pace);
@@ -108,7 +108,7 @@ pub fn start(
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
                     () = strays.run(Path::new("/run")) => None,
-                    () = pace.follow(&socket) => None,
+                    () = crate::activity::follow(&pace, &socket) => None,
                     () = crate::holders::keep_tunnel_records(&daemon.config().state_dir, &pace) => None,
                     () = crate::attached::run(&daemon, &socket, &pace) => None,
                 }

@@ -11,11 +11,9 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 use skep_host::spawn_blocking;
-use skep_work::Activity;
+use skep_work::{Activity, Pace};
 use tokio::time::sleep;
 use tracing::warn;
-
-use crate::pace::Pace;
 
 /// The interval between checks. It is short, so that a stale interface is usually gone before a
 /// restarted engine needs its ID.

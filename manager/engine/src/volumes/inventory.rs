@@ -6,12 +6,13 @@ use serde_json::Value;
 use skep_docker_client::{Volume, is_generated_id};
 use skep_folder_copy::measure;
 use skep_proto::skep::{ContainerAccess, ReportedVolume, VolumeReport};
+use skep_work::Pace;
 use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
 use super::{Volumes, kept::Kept, streams::blocking, transfers::is_temporary};
-use crate::{local_engine::unit, pace::Pace, volumes::docker::LocalVolume as _};
+use crate::volumes::docker::LocalVolume as _;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between scans on an idle node. Only sizes, and changes made directly in the
@@ -36,7 +37,7 @@ impl Volumes {
         if self.report.borrow().access() == ContainerAccess::None {
             return std::future::pending().await;
         }
-        tokio::join!(self.keep_reporting(pace), self.kept.watch_room());
+        tokio::join!(self.keep_reporting(pace), self.kept.watch_room(self.is_stopped));
     }
 
     async fn keep_reporting(&self, pace: &Pace) {
@@ -80,7 +81,7 @@ impl Volumes {
     }
 
     pub(super) async fn update_report(&self) -> Result<Inventory, Status> {
-        if unit::is_stopped(self.docker.socket()).await {
+        if (self.is_stopped)(self.docker.socket()).await {
             return Err(Status::unavailable("the engine is stopped"));
         }
 

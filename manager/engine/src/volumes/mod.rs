@@ -24,8 +24,12 @@ mod streams;
 mod testing;
 mod transfers;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_docker_client::Engine;
 use skep_proto::skep::NodeReport;
@@ -36,8 +40,12 @@ use self::{kept::KeptVolumes, transfers::Transfers};
 /// The timeout of a call to the engine. A slow disk needs this long to remove millions of files.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Says whether the operator has stopped the engine with this socket. A call would start it again.
+pub type IsStopped = fn(&Path) -> BoxFuture<'_, bool>;
+
 pub struct Volumes {
     docker: Engine,
+    is_stopped: IsStopped,
     /// The state folder of the node. It gets the hashes of the blocks that were sent, restic's
     /// cache, and the records of incomplete restores.
     temporary_folder: PathBuf,
@@ -50,11 +58,12 @@ pub struct Volumes {
 impl Volumes {
     pub fn new(
         engine: Engine,
+        is_stopped: IsStopped,
         temporary_folder: PathBuf,
         report: watch::Sender<NodeReport>,
     ) -> Volumes {
         let docker = engine.within(CALL_TIMEOUT);
         let kept = KeptVolumes::new(docker.clone());
-        Volumes { docker, temporary_folder, transfers: Mutex::default(), kept, report }
+        Volumes { docker, is_stopped, temporary_folder, transfers: Mutex::default(), kept, report }
     }
 }

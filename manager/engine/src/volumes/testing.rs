@@ -32,7 +32,7 @@ pub fn start(root: &Path) -> Engine {
     serve(root, router.with_state(root.to_owned()))
 }
 
-fn serve(root: &Path, containers: Router) -> Engine {
+pub fn serve(root: &Path, containers: Router) -> Engine {
     fs::create_dir(root.join("volumes")).unwrap();
     let router = Router::new()
         .route("/info", get(info))

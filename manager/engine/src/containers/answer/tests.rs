@@ -43,7 +43,12 @@ fn answerer(fake: &FakeEngine) -> Answerer {
     let (engine, folder) = (fake.engine.clone(), fake.folder.path());
     Answerer {
         images: Arc::new(Images::new(engine.clone(), folder.join("images"))),
-        volumes: Arc::new(Volumes::new(engine.clone(), folder.into(), watch::Sender::default())),
+        volumes: Arc::new(Volumes::new(
+            engine.clone(),
+            |_| Box::pin(async { false }),
+            folder.into(),
+            watch::Sender::default(),
+        )),
         proxy: Arc::new(Proxy::new(engine.clone(), folder)),
         machine: Arc::new(Machine::new()),
         stops: Stops::new(engine.clone()),

@@ -109,7 +109,12 @@ mod tests {
             (tempfile::tempdir().unwrap(), Containers::new(|_| Program::Works));
         containers.all.lock().insert("task".into(), json!({}));
         let engine = containers.start_engine(root.path());
-        let volumes = Volumes::new(engine, root.path().to_owned(), Default::default());
+        let volumes = Volumes::new(
+            engine,
+            |_| Box::pin(async { false }),
+            root.path().to_owned(),
+            Default::default(),
+        );
         let (container_id, command) = ("task".into(), "fail".into());
         let restic = Some(ResticCommand { container_id, command, ..Default::default() });
         let command = VolumeCommand { restic, ..Default::default() };

@@ -78,7 +78,12 @@ impl Node {
         let root = tempfile::tempdir().unwrap();
         let access = repository(&root.path().join("repository"))?;
         let engine = testing::start(root.path());
-        let volumes = Volumes::new(engine, root.path().to_owned(), watch::Sender::default());
+        let volumes = Volumes::new(
+            engine,
+            |_| Box::pin(async { false }),
+            root.path().to_owned(),
+            watch::Sender::default(),
+        );
         let node = Node { root, access, volumes };
         write(&node.folder(), text);
         marks::before_commit(&node.folder(), Some(&mark(2))).unwrap();

@@ -9,7 +9,7 @@ use tonic::Status;
 use tracing::{debug, info};
 
 use super::{Kept, KeptVolumes, description::now_millis, folders};
-use crate::{local_engine::unit, volumes::streams::blocking};
+use crate::volumes::{IsStopped, streams::blocking};
 
 /// The interval between checks of the free space. It is short, because a container can fill the
 /// rest of a disk in a few seconds.
@@ -50,7 +50,7 @@ impl KeptVolumes {
     }
 
     /// Makes room when other programs fill the disk. Never returns; safe to drop.
-    pub async fn watch_room(&self) {
+    pub async fn watch_room(&self, is_stopped: IsStopped) {
         loop {
             sleep(ROOM_INTERVAL).await;
             let disk = self.state.lock().disk.clone();
@@ -59,7 +59,7 @@ impl KeptVolumes {
                 continue;
             };
             if blocking(move || is_full(&disk)).await.unwrap_or(false)
-                && !unit::is_stopped(self.docker.socket()).await
+                && !is_stopped(self.docker.socket()).await
             {
                 self.make_room().await;
             }

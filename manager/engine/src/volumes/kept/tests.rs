@@ -27,7 +27,12 @@ struct Node {
 }
 
 fn start_daemon(engine: &Engine, root: &Path) -> Volumes {
-    Volumes::new(engine.clone(), root.to_owned(), watch::Sender::new(NodeReport::default()))
+    Volumes::new(
+        engine.clone(),
+        |_| Box::pin(async { false }),
+        root.to_owned(),
+        watch::Sender::new(NodeReport::default()),
+    )
 }
 
 fn content(folder: &Path) -> String {

@@ -94,7 +94,6 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::local_engine::tests::FakeEngine;
 
     #[test]
     fn a_container_is_frozen_only_if_its_health_check_cannot_stop_it_meanwhile() {
@@ -130,18 +129,23 @@ mod tests {
                 sleep(Duration::from_millis(20)).await;
             }
         });
-        let fake = FakeEngine::by_uri(|_, uri| match uri.path() {
-            "/containers/due/json" => json!({
-                "State": { "Health": { "Status": "healthy" } },
-                "Config": { "Healthcheck": { "Retries": 1 } },
-            }),
-            _ => json!({}),
-        });
+        let answer = async |uri: http::Uri| {
+            axum::Json(match uri.path() {
+                "/containers/due/json" => json!({
+                    "State": { "Health": { "Status": "healthy" } },
+                    "Config": { "Healthcheck": { "Retries": 1 } },
+                }),
+                _ => json!({}),
+            })
+        };
+        let root = tempfile::tempdir().unwrap();
+        let engine =
+            crate::volumes::testing::serve(root.path(), axum::Router::new().fallback(answer));
 
         let limit = Duration::from_secs(1);
         for (id, expected) in [("unchecked", Duration::ZERO), ("due", limit + CHECK_TIMEOUT)] {
             let (ids, began) = ([id.to_owned()], Instant::now());
-            let chosen = timeout(Duration::from_secs(30), choose(&fake.engine, &ids, limit)).await;
+            let chosen = timeout(Duration::from_secs(30), choose(&engine, &ids, limit)).await;
 
             assert_eq!(chosen.expect("it still waits")[0].freezer, None, "the engine pauses it");
             assert_eq!(began.elapsed().as_secs(), expected.as_secs(), "{id}");

@@ -18,6 +18,7 @@ use futures::future::join_all;
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
 use skep_docker_client::Engine;
+use skep_work::Pace;
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
@@ -28,7 +29,6 @@ use tracing::warn;
 
 use self::{freezer::Freezer, method::Paused};
 use super::{Volumes, docker::generate_name, streams::blocking};
-use crate::pace::Pace;
 
 /// The folder with one file for each pause, which holds a lock on its file. A file has the engine's
 /// socket, and then a line for each container: its ID, and the path of its freezer if it has one. A

@@ -94,7 +94,12 @@ impl Node {
         });
         let root = tempfile::tempdir().unwrap();
         let engine = containers.start_engine(root.path());
-        let volumes = Volumes::new(engine, root.path().to_owned(), watch::Sender::default());
+        let volumes = Volumes::new(
+            engine,
+            |_| Box::pin(async { false }),
+            root.path().to_owned(),
+            watch::Sender::default(),
+        );
         Node { root, containers, volumes }
     }
 

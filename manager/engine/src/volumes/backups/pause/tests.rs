@@ -25,7 +25,12 @@ impl Node {
         let folder = testing::folder(root.path(), VOLUME);
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("file"), "data").unwrap();
-        let volumes = Volumes::new(engine, root.path().to_owned(), watch::Sender::default());
+        let volumes = Volumes::new(
+            engine,
+            |_| Box::pin(async { false }),
+            root.path().to_owned(),
+            watch::Sender::default(),
+        );
         let parts = [volumes.part(VOLUME, 1, &Progress::default()).await.unwrap()];
         Node { root, volumes, parts }
     }

@@ -271,7 +271,7 @@ async fn kept_data_is_deleted_when_another_program_fills_the_disk() {
             tokio::task::yield_now().await;
         }
     };
-    let mut watch = std::pin::pin!(node.volumes.kept.watch_room());
+    let mut watch = std::pin::pin!(node.volumes.kept.watch_room(|_| Box::pin(async { false })));
     assert!(futures::FutureExt::now_or_never(&mut watch).is_none());
     // Only the interval is skipped. Requests to the engine need the real time.
     tokio::time::pause();

@@ -114,7 +114,7 @@ async fn run(options: &Options, activated: &ActivatedSockets) -> anyhow::Result<
         return skep_engine::shutdown::run(control).await;
     }
     if let Some(Command::ResumeTasks) = &options.command {
-        skep_engine::resume_abandoned().await;
+        skep_engine_volumes::paused::resume_abandoned().await;
         return Ok(());
     }
     let shutdown = CancellationToken::new();
@@ -173,7 +173,7 @@ async fn daemon(
     if options.dev_manager {
         dev::exit_with_parent();
     } else {
-        tasks.spawn(skep_engine::resume_abandoned());
+        tasks.spawn(skep_engine_volumes::paused::resume_abandoned());
         tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
     }
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));

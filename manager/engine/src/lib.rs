@@ -31,8 +31,7 @@ mod registry;
 pub mod socket_mounts;
 mod stops;
 mod strays;
-mod volumes;
 
 use skep_firewall::published_ports;
 
-pub use self::{machine::shutdown, volumes::paused::resume_abandoned};
+pub use self::machine::shutdown;

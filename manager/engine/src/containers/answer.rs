@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use skep_client::containers::{FrameReceiver, FrameSender, IMAGE_COMMAND_QUERY, LISTENERS_QUERY};
 use skep_docker_client::{Container, EngineError, TASK_LABEL, optional};
 use skep_engine_api::server::engine::{self, CONTAINER_HEADERS, PairedEngine};
+use skep_engine_volumes::Volumes;
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
     ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,
@@ -34,7 +35,6 @@ use crate::{
     machine::Machine,
     proxy::Proxy,
     stops::{Stops, StrayStop},
-    volumes::Volumes,
 };
 
 #[derive(Clone)]

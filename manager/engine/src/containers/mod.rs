@@ -24,6 +24,7 @@ use skep_agent::{
 use skep_api::BULK_ALPN;
 use skep_ca::{PeerName, connect};
 use skep_docker_client::Engine;
+use skep_engine_volumes::Volumes;
 use skep_node::{
     address::AddressState,
     config::Config,
@@ -51,7 +52,6 @@ use crate::{
     published_ports,
     registry::{self, Connections},
     strays::Strays,
-    volumes::Volumes,
 };
 
 pub use self::request::checked_id;

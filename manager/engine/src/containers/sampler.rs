@@ -7,6 +7,7 @@ use http::StatusCode;
 use serde_json::Value;
 use skep_agent::link::REPORT_INTERVAL;
 use skep_docker_client::{ContainerSummary, Engine, EngineError, Stats};
+use skep_engine_volumes::anonymous;
 use skep_proto::skep::{ContainerAccess, MachineReport, NodeReport, TaskUsage};
 use skep_work::Pace;
 use tokio::{
@@ -24,7 +25,6 @@ use crate::{
     disks::{Folders, space},
     local_engine::unit,
     machine::{Machine, large_logs, load::LoadMeter},
-    volumes::anonymous,
 };
 
 /// The problem of a node whose engine must not be called, because that would start it.

@@ -25,10 +25,8 @@ answers! {
         created: String,
         /// The program of the first process.
         path: String,
-        #[serde(rename = "Image")]
-        image_id: String,
-        #[serde(rename = "ExecIDs")]
-        exec_ids: Vec<String>,
+        image_id "Image": String,
+        exec_ids "ExecIDs": Vec<String>,
         state: State,
         config: Config,
         host_config: HostConfig,
@@ -44,8 +42,7 @@ answers! {
         created: i64,
         /// The name of the image, or its ID if the name has passed to another one.
         image: String,
-        #[serde(rename = "ImageID")]
-        image_id: String,
+        image_id "ImageID": String,
         /// A word such as `running`.
         state: String,
         /// A text for people, which alone has the health.
@@ -71,8 +68,7 @@ answers! {
         paused: bool,
         restarting: bool,
         dead: bool,
-        #[serde(rename = "OOMKilled")]
-        oom_killed: bool,
+        oom_killed "OOMKilled": bool,
         /// 0 unless it runs.
         pid: u32,
         exit_code: i64,
@@ -154,8 +150,7 @@ answers! {
 
     struct ExposedPort {
         private_port: u32,
-        #[serde(rename = "Type")]
-        protocol: String,
+        protocol "Type": String,
     }
 
     struct Device {
@@ -164,20 +159,17 @@ answers! {
 
     /// A mount that a container has.
     struct Mount {
-        #[serde(rename = "Type")]
-        kind: String,
+        kind "Type": String,
         /// The volume's name. Empty for other kinds of mount.
         name: String,
         driver: String,
         source: PathBuf,
         destination: PathBuf,
-        #[serde(rename = "RW")]
-        is_writable: bool,
+        is_writable "RW": bool,
     }
 
     struct MountRequest {
-        #[serde(rename = "Type")]
-        kind: String,
+        kind "Type": String,
         source: String,
         target: PathBuf,
     }
@@ -192,8 +184,7 @@ answers! {
     /// What a node says about the container of a task, for the operation `State`.
     struct StateAnswer {
         state: State,
-        #[serde(rename = "HasOOMEvent")]
-        has_oom_event: bool,
+        has_oom_event "HasOOMEvent": bool,
         image_entrypoint: Vec<String>,
         image_cmd: Vec<String>,
         listeners: Option<Vec<SocketAddr>>,
@@ -221,8 +212,7 @@ answers! {
     }
 
     struct Exec {
-        #[serde(rename = "ContainerID")]
-        container_id: String,
+        container_id "ContainerID": String,
         running: bool,
         open_stdin: bool,
         exit_code: Option<i64>,

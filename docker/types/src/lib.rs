@@ -7,16 +7,21 @@
 
 #![forbid(unsafe_code)]
 
-/// Declares structs with public fields whose keys are in this case, unless they are renamed.
+/// Declares structs with public fields whose keys are in this case. Another key follows the
+/// field's name.
 macro_rules! answers {
     ($case:literal; $($(#[$meta:meta])* struct $name:ident {
-        $($(#[$field_meta:meta])* $field:ident: $kind:ty,)*
+        $($(#[$field_meta:meta])* $field:ident $($key:literal)?: $kind:ty,)*
     })*) => {$(
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
         #[serde(default, rename_all = $case)]
         $(#[$meta])*
         pub struct $name {
-            $($(#[$field_meta])* #[serde(deserialize_with = "crate::or_default")] pub $field: $kind,)*
+            $(
+                $(#[$field_meta])*
+                #[serde(deserialize_with = "crate::or_default" $(, rename = $key)?)]
+                pub $field: $kind,
+            )*
         }
     )*};
 }

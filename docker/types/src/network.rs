@@ -15,10 +15,8 @@ answers! {
         driver: String,
         internal: bool,
         attachable: bool,
-        #[serde(rename = "EnableIPv6")]
-        enable_ipv6: bool,
-        #[serde(rename = "IPAM")]
-        ipam: Ipam,
+        enable_ipv6 "EnableIPv6": bool,
+        ipam "IPAM": Ipam,
         options: Labels,
         labels: Labels,
         #[serde(skip_serializing)]
@@ -45,23 +43,18 @@ answers! {
     struct IpamConfig {
         subnet: String,
         gateway: String,
-        #[serde(rename = "IPRange")]
-        ip_range: String,
+        ip_range "IPRange": String,
         auxiliary_addresses: Labels,
     }
 
     struct Addresses {
-        #[serde(rename = "IPv4Address")]
-        ipv4: String,
-        #[serde(rename = "IPv6Address")]
-        ipv6: String,
-        #[serde(rename = "LinkLocalIPs")]
-        link_local: Vec<String>,
+        ipv4 "IPv4Address": String,
+        ipv6 "IPv6Address": String,
+        link_local "LinkLocalIPs": Vec<String>,
     }
 
     struct Peer {
-        #[serde(rename = "IP")]
-        ip: String,
+        ip "IP": String,
     }
 
     struct NetworkService {
@@ -70,14 +63,12 @@ answers! {
 
     struct NetworkTask {
         name: String,
-        #[serde(rename = "EndpointIP")]
-        endpoint_ip: String,
+        endpoint_ip "EndpointIP": String,
         info: NetworkTaskInfo,
     }
 
     struct NetworkTaskInfo {
-        #[serde(rename = "Host IP")]
-        host_ip: String,
+        host_ip "Host IP": String,
     }
 
     struct Endpoint {
@@ -86,16 +77,15 @@ answers! {
         driver_opts: Labels,
         gw_priority: i64,
         /// The addresses that the container has asked for.
-        #[serde(rename = "IPAMConfig")]
-        fixed_addresses: Option<Addresses>,
-        #[serde(rename = "NetworkID", skip_serializing)]
-        network_id: String,
-        #[serde(rename = "IPAddress", skip_serializing)]
-        ip_address: String,
+        fixed_addresses "IPAMConfig": Option<Addresses>,
+        #[serde(skip_serializing)]
+        network_id "NetworkID": String,
+        #[serde(skip_serializing)]
+        ip_address "IPAddress": String,
         #[serde(skip_serializing)]
         gateway: String,
-        #[serde(rename = "IPv6Gateway", skip_serializing)]
-        ipv6_gateway: String,
+        #[serde(skip_serializing)]
+        ipv6_gateway "IPv6Gateway": String,
     }
 
     struct PrunedNetworks {

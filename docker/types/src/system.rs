@@ -43,8 +43,7 @@ answers! {
     struct SwarmInfo {
         local_node_state: String,
         node_addr: String,
-        #[serde(rename = "NodeID")]
-        node_id: String,
+        node_id "NodeID": String,
         /// Whether the engine is a manager.
         control_available: bool,
         error: String,
@@ -53,15 +52,13 @@ answers! {
     }
 
     struct RemoteManager {
-        #[serde(rename = "NodeID")]
-        node_id: String,
+        node_id "NodeID": String,
         addr: String,
     }
 
     /// The swarm of an engine that is a manager.
     struct Swarm {
-        #[serde(rename = "ID")]
-        id: String,
+        id "ID": String,
         join_tokens: JoinTokens,
     }
 
@@ -73,8 +70,7 @@ answers! {
     struct Version {
         version: String,
         api_version: String,
-        #[serde(rename = "MinAPIVersion")]
-        min_api_version: String,
+        min_api_version "MinAPIVersion": String,
     }
 
     /// An image, as the engine lists or inspects it.
@@ -86,8 +82,7 @@ answers! {
         created: Value,
         size: i64,
         config: Config,
-        #[serde(rename = "RootFS")]
-        root: RootFs,
+        root "RootFS": RootFs,
         /// Present only if the engine uses the containerd image store.
         descriptor: Option<Descriptor>,
     }
@@ -138,14 +133,12 @@ answers! {
     struct Event {
         action: String,
         actor: Actor,
-        #[serde(rename = "timeNano")]
-        unix_nanos: i64,
+        unix_nanos "timeNano": i64,
     }
 
     /// The object of an event.
     struct Actor {
-        #[serde(rename = "ID")]
-        id: String,
+        id "ID": String,
         /// The object's labels, and the details of the event.
         attributes: Labels,
     }

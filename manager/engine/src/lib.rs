@@ -12,11 +12,11 @@
 
 #![forbid(unsafe_code)]
 
-mod activity;
 mod attached;
 mod containers;
 mod disks;
 mod encryption;
+mod events;
 mod foreign_writers;
 mod holders;
 mod images;

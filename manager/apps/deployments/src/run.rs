@@ -1,14 +1,9 @@
 //! The control loop: one controller for each stack that has something to do. Each is a task of its
 //! own, so no stack waits for another.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    panic::resume_unwind,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::future::BoxFuture;
 use skep_deployer::{
     Controller, Now, Write,
     history::state_word,
@@ -20,12 +15,8 @@ use skep_proto::{
     swarmkit::{Config, Service},
 };
 use skep_store::{Action, Change, Commit, Event, Kind, Lagged, Select, Selector, Tx, Watcher};
-use skep_work::Activity;
-use tokio::{
-    sync::Notify,
-    task::JoinSet,
-    time::{Instant, sleep, timeout},
-};
+use skep_work::{Activity, Failure, Next, Policy, Wakes, Worker, Workers};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::{Deployer, apply::Writer, files::NoFiles, revocation::check_not_cancelled};
@@ -57,45 +48,42 @@ struct Control {
     waiting: Option<(u64, Instant)>,
 }
 
-/// The running controllers. They end when this is dropped.
+/// The workers of the stacks. They end when this is dropped.
 struct Controllers {
     deployer: Deployer,
-    /// Tells the controller of each stack that it has changed.
-    changed: BTreeMap<String, Arc<Notify>>,
-    /// The task of each controller. It returns the name of its stack when it ends.
-    tasks: JoinSet<String>,
+    workers: Workers<String, StackWorker>,
+}
+
+struct StackWorker {
+    deployer: Deployer,
+    stack: String,
+    wakes: Wakes,
+}
+
+impl Worker for StackWorker {
+    fn subject(&self) -> String {
+        self.stack.clone()
+    }
+
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        self.deployer.control(&self.stack, &mut self.wakes).await;
+        Ok(Next::Gone)
+    }
 }
 
 impl Controllers {
     /// Has the controller of the stack look at it, and starts one if there is none.
     fn wake(&mut self, stack: &str) {
-        if let Some(changed) = self.changed.get(stack) {
-            changed.notify_one();
-        } else {
-            let changed = self.changed.entry(stack.to_owned()).or_default().clone();
-            self.tasks.spawn(self.deployer.clone().control(stack.to_owned(), changed));
-        }
+        let (deployer, stack) = (self.deployer.clone(), stack.to_owned());
+        self.workers.wake(stack.clone(), |wakes| StackWorker { deployer, stack, wakes });
     }
 
-    async fn follow(&mut self, mut watcher: Watcher) -> Result<std::convert::Infallible, Lagged> {
+    async fn follow(&mut self, mut watcher: Watcher) -> Result<Infallible, Lagged> {
         loop {
             tokio::select! {
                 commit = watcher.next() => notice(&*commit?, self),
-                Some(ended) = self.tasks.join_next() => match ended {
-                    Ok(stack) => self.remove(&stack),
-                    Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-                    // The process is ending.
-                    Err(_) => {}
-                },
+                _ = self.workers.next_ended() => {}
             }
-        }
-    }
-
-    /// Removes a controller that has ended. Its stack may have changed since its last step.
-    fn remove(&mut self, stack: &str) {
-        let changed = self.changed.remove(stack);
-        if changed.is_some_and(|changed| changed.notified().now_or_never().is_some()) {
-            self.wake(stack);
         }
     }
 }
@@ -107,8 +95,9 @@ impl Deployer {
     }
 
     async fn follow_changes(self) {
-        let mut controllers =
-            Controllers { deployer: self.clone(), changed: BTreeMap::new(), tasks: JoinSet::new() };
+        let workers =
+            Workers::new(Activity::Deployment, Policy::doubling(REFUSED_DELAY, REFUSED_DELAY));
+        let mut controllers = Controllers { deployer: self.clone(), workers };
         loop {
             let removed = |kind| Select { actions: vec![Action::Remove], ..Select::kind(kind) };
             let deployments = skep_records::select::<Deployment>(&[""; 0]);
@@ -159,27 +148,26 @@ impl Deployer {
     }
 
     /// Runs the deployments of a stack until none is left, and its volumes have their files.
-    /// Returns its name.
-    async fn control(self, stack: String, changed: Arc<Notify>) -> String {
+    async fn control(&self, stack: &str, wakes: &mut Wakes) {
         let controller = if self.volumes.is_some() {
-            Controller::with_files(&stack)
+            Controller::with_files(stack)
         } else {
-            Controller::new(&stack)
+            Controller::new(stack)
         };
         let mut control = Control { controller, files_due_at: Some(Instant::now()), waiting: None };
-        let shared = self.stacks.get(&stack);
+        let shared = self.stacks.get(stack);
         let mut changed_at = Instant::now();
         loop {
             let mut rest = Duration::ZERO;
-            let has_more = self.step(&stack, &mut control, &mut rest).await;
+            let has_more = self.step(stack, &mut control, &mut rest).await;
             *shared.replaceable.lock() = control.controller.replaceable(Instant::now());
             sleep(rest).await;
             if !has_more && control.files_due_at.is_none() {
-                return stack;
+                return;
             }
             let interval = changed_at.elapsed() / STEP_INTERVAL_DIVISOR;
             let interval = interval.clamp(STEP_INTERVAL_MIN, STEP_INTERVAL_MAX);
-            if timeout(interval, changed.notified()).await.is_ok() {
+            if timeout(interval, wakes.next()).await.is_ok() {
                 changed_at = Instant::now();
                 control.files_due_at = Some(changed_at);
             }

@@ -1,14 +1,16 @@
 //! The encrypted networks that the local engine has set up.
 
-use std::{collections::BTreeSet, pin::pin, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-use futures::StreamExt as _;
 use serde_json::{Value, json};
 use skep_docker_client::{Engine, Network};
 use skep_objects::network::{VXLAN_IDS_OPTION, overlay::ENCRYPTED_OPTION};
-use tokio::{sync::Notify, time::sleep};
+use tokio::sync::Notify;
 
-use crate::local_engine::unit;
+use crate::{
+    events::{self, Seen},
+    local_engine::unit,
+};
 
 /// An engine that has just started takes longer than this to run its first task.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -17,18 +19,12 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// it creates the first container there. Never returns; safe to drop.
 pub async fn follow(engine: &Engine, changed: &Notify) {
     let filters = json!({ "type": ["network"], "event": ["create", "destroy"] });
-    loop {
-        if !unit::is_stopped(engine.socket()).await
-            && let Ok(events) = engine.changes(&filters).await
-        {
+    events::follow(engine, filters, RECONNECT_DELAY, |seen| {
+        if seen != Seen::Disconnected {
             changed.notify_one();
-            let mut events = pin!(events);
-            while events.next().await.is_some() {
-                changed.notify_one();
-            }
         }
-        sleep(RECONNECT_DELAY).await;
-    }
+    })
+    .await;
 }
 
 /// Returns the VXLAN IDs of the encrypted networks, or `None` if the engine does not answer.

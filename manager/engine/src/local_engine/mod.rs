@@ -108,7 +108,7 @@ pub fn start(
                     _ = shutdown.run_until_cancelled(both) => None,
                     () = cleanup => None,
                     () = strays.run(Path::new("/run")) => None,
-                    () = crate::activity::follow(&pace, &socket) => None,
+                    () = crate::events::set_pace(&socket, &pace) => None,
                     () = crate::holders::keep_tunnel_records(&daemon.config().state_dir, &pace) => None,
                     () = crate::attached::run(&daemon, &socket, &pace) => None,
                 }

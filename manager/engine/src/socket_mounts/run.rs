@@ -3,12 +3,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
-use futures::StreamExt as _;
 use serde_json::{Value, json};
 use skep_ca::Role;
 use skep_docker_client::{Engine, SwarmInfo};
@@ -32,7 +30,10 @@ use super::{
     side::SwarmApi,
     sockets::Sockets,
 };
-use crate::local_engine::unit;
+use crate::{
+    events::{self, Seen},
+    local_engine::unit,
+};
 
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.
@@ -74,18 +75,12 @@ pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) 
 }
 
 async fn follow_engine(engine: &Engine, started: &Notify, changed: &Notify) {
-    loop {
-        if !unit::is_stopped(engine.socket()).await
-            && let Ok(starts) = engine.changes(&json!({ "event": ["start"] })).await
-        {
-            changed.notify_one();
-            let mut starts = pin!(starts);
-            while starts.next().await.is_some() {
-                started.notify_one();
-            }
-        }
-        sleep(RECONNECT_DELAY).await;
-    }
+    let report = |seen| match seen {
+        Seen::Connected => changed.notify_one(),
+        Seen::Events => started.notify_one(),
+        Seen::Disconnected => {}
+    };
+    events::follow(engine, json!({ "event": ["start"] }), RECONNECT_DELAY, report).await;
 }
 
 async fn follow_daemon(daemon: &Daemon, changed: &Notify) {

@@ -29,7 +29,7 @@ impl Swarm {
         change(self.nodes.disk(node).machine.as_mut().unwrap());
     }
 
-    async fn boot(&self, node: &str) {
+    pub async fn boot(&self, node: &str) {
         self.machine(node, |machine| {
             (machine.boot_id, machine.run_id) = (machine.boot_id + 1, machine.run_id + 1);
             machine.needs_reboot = false;
@@ -57,7 +57,7 @@ impl Swarm {
         self.maintenance.start_round(&request).await
     }
 
-    fn round(&self) -> RebootRound {
+    pub fn round(&self) -> RebootRound {
         reboots::round(&self.store.view()).unwrap()
     }
 

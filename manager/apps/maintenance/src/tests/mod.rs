@@ -2,6 +2,7 @@
 //! virtual time.
 
 mod images;
+mod long_work;
 mod machines;
 mod new_digests;
 mod requests;

@@ -1,9 +1,9 @@
 //! Deployments of stacks, as pure functions of the swarm's objects and the time.
 //!
-//! [`revision`] says what should run. [`plan()`] checks a request, says what it changes, and returns
-//! the writes that queue it. A [`Controller`] then runs the deployments of one stack, one at a
-//! time: each of its steps returns the next writes. All that it needs to continue is stored, and a
-//! write is decided from what is there, so it can be stopped and replaced at any time.
+//! [`revision`] says what should run. [`plan()`] checks a request, says what it changes, and
+//! returns the writes that queue it. A [`Controller`] then runs the deployments of one stack, one
+//! at a time: each of its steps returns the next writes. All that it needs to continue is stored,
+//! and a write is decided from what is there, so it can be stopped and replaced at any time.
 //!
 //! The leader applies the writes in transactions. Under a stock leader, the command line
 //! lists the objects, runs the same code, and sends the writes through the Control service.

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_autoscaler_does_is_no_difference() {
+    fn replicas_that_the_autoscaler_has_set_do_not_count_as_a_difference() {
         let state = |replicas: u64, tasks| SwarmState {
             objects: [("service web".to_owned(), json!({ "spec": { "replicas": replicas } }))]
                 .into(),

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_attaches_only_so_many_containers() {
+    async fn a_node_attaches_no_more_containers_than_the_limit() {
         let h = Harness::new().await;
         let ids = (0..ATTACHMENTS_PER_NODE_MAX).map(|n| format!("a{n}").parse::<Id>().unwrap());
         let made = h.store.batch(ids, |tx, id| {

@@ -34,6 +34,8 @@ enum Resource {
     /// A volume or a host path, by its node and its name.
     Volume(String, String),
     Stack(String),
+    /// A service outside of a stack, by its name.
+    Service(String),
     /// All sites behind the proxy. If one fails, it must be clear which update has broken it.
     Sites,
     Repository,
@@ -97,7 +99,10 @@ impl Work {
             (Kind::Restore, _) => Some((Resource::Repository, Immediate)),
             _ => Some((Resource::Repository, Shared)),
         });
-        let rank = if run.kind() == Kind::Restore { Rank::Restore } else { Rank::Backup };
+        // Like a deployment, a restore may be the fix, so it waits for no update.
+        let is_restore = run.kind() == Kind::Restore;
+        claims.extend(is_restore.then(|| (stack_or(&run.stack, &run.service_name), Immediate)));
+        let rank = if is_restore { Rank::Restore } else { Rank::Backup };
         let description = format!("{} has not ended", run.title());
         Work { description, has_started: run.started_at > 0, rank, claims }
     }
@@ -125,9 +130,8 @@ impl Work {
     pub fn of_update(tables: &Tables, update: &ImageUpdate) -> Work {
         let on_sites = if image_updates::is_of_proxy(tables, update) { Exclusive } else { Shared };
         let mut claims = vec![(Resource::Machines, Shared), (Resource::Sites, on_sites)];
-        if !update.stack.is_empty() {
-            claims.push((Resource::Stack(update.stack.clone()), Exclusive));
-        }
+        let services = update.services.iter();
+        claims.extend(services.map(|service| (stack_or(&update.stack, &service.name), Exclusive)));
         Work {
             description: format!("{} is being updated", image_updates::service_names(update)),
             has_started: update.phase() != image_update::Phase::Waiting,
@@ -186,6 +190,10 @@ pub fn open_work(tables: &Tables, now: i64) -> Vec<Work> {
     all.extend(runs::open(tables).iter().map(Work::of_operation));
     all.extend(runs::open(tables).iter().map(|update| Work::of_update(tables, update)));
     all
+}
+
+fn stack_or(stack: &str, service: &str) -> Resource {
+    if stack.is_empty() { Resource::Service(service.into()) } else { Resource::Stack(stack.into()) }
 }
 
 fn volumes(node_id: &str, names: &[String], mode: Mode) -> Vec<(Resource, Mode)> {

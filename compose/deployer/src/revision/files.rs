@@ -119,8 +119,8 @@ pub fn seeing(
         .collect()
 }
 
-/// Returns the file lists for the volumes whose files do not match the revisions that their services
-/// run.
+/// Returns the file lists for the volumes whose files do not match the revisions that their
+/// services run.
 pub fn due(tables: &Tables, stack: &str, running: Running) -> Result<Vec<VolumeFiles>, Refused> {
     let mut stored = volume_files::of_stack(tables, stack)?;
     stored.retain(|list| !list.revision.is_empty());

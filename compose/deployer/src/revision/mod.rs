@@ -103,8 +103,8 @@ impl<'h> Revisions<'h> {
         stopped
     }
 
-    /// Returns the current revisions of the stack's services, ordered by name. `pre_start` steps are
-    /// not included.
+    /// Returns the current revisions of the stack's services, ordered by name. `pre_start` steps
+    /// are not included.
     pub fn current(&self) -> Vec<StackService> {
         let services = lasting_services(self.tables, self.stack);
         services.into_iter().map(|service| self.of_service(service)).collect()
@@ -168,8 +168,8 @@ pub(crate) fn with_last_good(revision: &StackService) -> impl Iterator<Item = &S
     std::iter::once(revision).chain(revision.last_good.as_deref())
 }
 
-/// Whether a deployment's `revisions` are the `others`. A carried-over service matches with its last
-/// good revision too: going back to that is no change by hand.
+/// Whether a deployment's `revisions` are the `others`. A carried-over service matches with its
+/// last good revision too: going back to that is no change by hand.
 fn are_same(revisions: &[StackService], others: &[StackService]) -> bool {
     let is_lasting = |revision: &&StackService| !revision.spec.as_ref().is_some_and(is_step);
     let others: Vec<_> = others.iter().filter(is_lasting).collect();

@@ -99,7 +99,8 @@ impl<'h> Revisions<'h> {
             let live = swarm.service(name(revision.spec.as_ref()));
             let current = live.map(|live| self.of_service(live));
 
-            // Return to the last good revision, unless the target's own revision has recovered since.
+            // Return to the last good revision, unless the target's own revision has recovered
+            // since.
             let has_recovered = live.zip(current.as_ref()).is_some_and(|(live, current)| {
                 revision.last_good.is_some()
                     && is_same(revision, current)

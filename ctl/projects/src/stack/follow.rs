@@ -392,8 +392,9 @@ async fn outcome(
         }
         _ => format!("see 'skep stack ps {stack}'"),
     };
-    let mut applied = deployment.progress.iter().filter(|service| !service.summary.is_empty());
-    let failed = applied.find(|service| !service.has_converged && !service.trouble.is_empty());
+    let applied = deployment.progress.iter().filter(|service| !service.summary.is_empty());
+    let unconverged = applied.filter(|service| !service.has_converged);
+    let failed = unconverged.min_by_key(|service| service.trouble.is_empty());
     let tasks = failed
         .map(|service| format!(" ('skep service ps {}' shows its tasks)", one_line(&service.name)));
     Err(Failure::Deployment {

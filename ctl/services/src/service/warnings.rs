@@ -36,7 +36,7 @@ pub async fn print(connection: &Connection, service: &Service) {
     {
         let name = service.name();
         eprintln!(
-            "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service revision --to NODE {name}.1'"
+            "Warning: Skep cannot tell which node has the data of {name}; name that node with 'skep service release --to NODE {name}.1'"
         );
     }
 

@@ -247,8 +247,8 @@ impl History {
         Ok(())
     }
 
-    /// A good revision of a failed deployment may have arrived or not. After a bad one, the revision
-    /// before it runs.
+    /// A good revision of a failed deployment may have arrived or not. After a bad one, the
+    /// revision before it runs.
     async fn expect_failure(&mut self, versions: &Versions) -> Result<(), Violation> {
         for (key, version) in versions {
             let is_stopped = self.is_stopped(key);

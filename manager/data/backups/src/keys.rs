@@ -56,8 +56,8 @@ pub fn machines_of_managers(tables: &Tables) -> impl Iterator<Item = &Node> {
     machines(tables).filter(|node| has_managers_state(node))
 }
 
-/// Returns the key recipients of a repository that replaces `old`. Earlier recipients count until both
-/// the password and the storage credentials have changed.
+/// Returns the key recipients of a repository that replaces `old`. Earlier recipients count until
+/// both the password and the storage credentials have changed.
 pub fn recipients_after(
     old: Option<&BackupRepository>,
     new: &ResticAccess,

@@ -35,8 +35,8 @@ impl Backups {
         Ok(self.repositories.of_worker(self.access()?, worker_id).await?)
     }
 
-    /// Returns the access to send to a node, after recording the node as a recipient of the storage's
-    /// keys. All access that leaves the leader comes from here.
+    /// Returns the access to send to a node, after recording the node as a recipient of the
+    /// storage's keys. All access that leaves the leader comes from here.
     pub(crate) async fn access_for_node(
         &self,
         node_id: &str,

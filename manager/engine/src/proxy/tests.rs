@@ -29,7 +29,7 @@ fn proxy(root: &Path, answer: Value) -> Proxy {
 }
 
 fn container(mounted: &str) -> Value {
-    json!({ "Mounts": [{ "Source": mounted }] })
+    json!({ "State": "running", "Mounts": [{ "Source": mounted }] })
 }
 
 #[tokio::test]

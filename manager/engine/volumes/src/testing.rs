@@ -71,8 +71,8 @@ async fn containers(State(root): State<PathBuf>, uri: Uri) -> Json<Value> {
     let Ok(stored) = fs::read(root.join(CONTAINER)) else { return Json(json!([])) };
     let container: Value = serde_json::from_slice(&stored).unwrap();
     let query = percent_decode_str(uri.query().unwrap()).decode_utf8_lossy();
-    let matching = [json!({}), json!({ "volume": [container["Mounts"][0]["Name"]] })];
-    let is_listed = matching.iter().any(|filters| query.ends_with(&filters.to_string()));
+    let of_volume = json!({ "volume": [container["Mounts"][0]["Name"]] });
+    let is_listed = !query.contains("filters") || query.ends_with(&of_volume.to_string());
     Json(if is_listed { json!([container]) } else { json!([]) })
 }
 

@@ -1,4 +1,5 @@
-//! What the [fixed addresses](skep_objects::network::fixed_addresses) of services mean for allocation.
+//! What the [fixed addresses](skep_objects::network::fixed_addresses) of services mean for
+//! allocation.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -118,8 +118,9 @@ impl Members {
         }
     }
 
-    /// Pins the volumes of a member's task, and all others that exist: once its slots are freed, those must
-    /// not lead the next task back. A volume that no task has created yet would stop a move.
+    /// Pins the volumes of a member's task, and all others that exist: once its slots are free,
+    /// those must not lead the next task back. A volume that no task has created yet would stop a
+    /// move.
     pub(crate) fn pin_volumes(
         &self,
         tx: &mut Tx,

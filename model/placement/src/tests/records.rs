@@ -152,7 +152,7 @@ async fn freeing_slots_changes_only_pins_that_nobody_else_needs() {
 }
 
 #[tokio::test]
-async fn a_group_is_freed_as_a_whole() {
+async fn the_slots_of_a_data_group_are_freed_together() {
     let table = "
         group        |                           | db      | shop_db is not kept…
         group sticky | freed                  | db      | shop_db is not kept…

@@ -29,7 +29,7 @@ const TABLE: &str = "
     move2       .      .      x       .       .     .       x    x     .   .        .      .       .     x     .
     job         .      x      .       X       .     .       x    .     x   X        .      .       .     x     x
     snapshot    .      .      .       .       .     .       x    .     .   x        .      .       .     .     .
-    update      X      .      .       .       .     .       .    .     .   .        x      .       x     x     x
+    update      X      .      .       X       .     .       .    .     .   .        x      .       x     x     x
     update2     .      .      .       .       .     .       .    .     .   .        .      x       x     x     x
     proxy       .      .      .       .       .     .       .    .     .   .        x      x       x     x     x
     round       X      X      X       X       X     X       X    X     X   X        X      X       X     x     x
@@ -61,7 +61,7 @@ fn store_work(tx: &mut Tx, kind: &str, has_started: bool) -> Result<Work, Record
                 _ => Run::Cleanup,
             });
             if matches!(run.kind(), Run::Volumes | Run::Restore) {
-                run.node_id = node_id;
+                (run.node_id, run.stack) = (node_id, stack);
                 run.volumes.push(RunVolume { name: volume, ..Default::default() });
             }
             save(tx, &run)?;
@@ -87,10 +87,10 @@ fn store_work(tx: &mut Tx, kind: &str, has_started: bool) -> Result<Work, Record
             Work::of_operation(&operation)
         }
         kind @ ("update" | "proxy") => {
-            let mut update = ImageUpdate { stack, ..Default::default() };
+            let services = vec![UpdatedService { id: kind.into(), ..Default::default() }];
+            let mut update = ImageUpdate { stack, services, ..Default::default() };
             if kind == "proxy" {
                 update.stack.clear();
-                update.services.push(UpdatedService { id: kind.into(), ..Default::default() });
             }
             if has_started {
                 update.set_phase(image_update::Phase::Deploying);

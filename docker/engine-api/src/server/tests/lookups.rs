@@ -2,7 +2,7 @@
 
 use axum::{Json, Router};
 use http::{Method, StatusCode, Uri};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use prost::Message as _;
 use serde_json::{Value, json};
 use skep_docker_client::{Engine, typed};
@@ -51,9 +51,8 @@ fn a_manager_that_is_being_demoted_answers_like_a_worker() {
 
 /// Lists the containers of an engine on which only the holder `busy` has a running one.
 async fn held_containers(uri: Uri) -> Json<Value> {
-    let label = format!("{HELD_BY_LABEL}=busy");
-    let label = utf8_percent_encode(&label, NON_ALPHANUMERIC).to_string();
-    let is_asked = uri.query().is_some_and(|query| query.contains(&label));
+    let query = percent_decode_str(uri.query().unwrap()).decode_utf8_lossy();
+    let is_asked = query.contains(&format!("{HELD_BY_LABEL}=busy"));
     Json(if is_asked { json!([{ "Id": "real" }]) } else { json!([]) })
 }
 

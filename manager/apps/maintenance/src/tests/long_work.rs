@@ -2,10 +2,12 @@
 //!
 //! The user repeats a request that is refused. Then these rules must hold:
 //!
-//! 1. All work ends, and succeeds. Only a restore may cancel a backup.
+//! 1. All work ends, and succeeds. Only a restore may cancel a backup, and so postpone the update
+//!    that needs this backup.
 //! 2. No machine is rebooting while a move or a restore has data under way.
 //! 3. A deployment starts at once, whatever else runs.
-//! 4. The database runs in the end, and its volume has no lock.
+//! 4. The database runs in the end on the node that the user was told, and
+//!    its volume has no lock.
 
 use std::time::Duration;
 
@@ -63,6 +65,8 @@ struct History {
     /// The machine that is off, and when it is back.
     rebooting: Option<(String, Instant)>,
     reboots: usize,
+    /// The node that the last accepted move or restore has named.
+    data_node: String,
 }
 
 impl History {
@@ -71,7 +75,8 @@ impl History {
         let database = service("db").image(&image(DB, "a")).label("skep.volume-backup=stop");
         let swarm = Swarm::with_repository(database).await;
         swarm.push(DB, "b");
-        let mut history = History { swarm, accepted: Vec::new(), rebooting: None, reboots: 0 };
+        let (accepted, data_node) = (Vec::new(), "node1".to_owned());
+        let mut history = History { swarm, accepted, rebooting: None, reboots: 0, data_node };
         let backup = history.request(Kind::Backup).await.unwrap();
         history.until(|history| history.state(backup) == State::Done).await;
         history.accepted.clear();
@@ -97,11 +102,16 @@ impl History {
             }
             Kind::Restore => {
                 let request = RestoreBackupsRequest { volumes, stop: true, ..Default::default() };
-                backups.restore(&request, None).await.ok()?.runs.first()?.number
+                // If the node of the data is down, the plan names another one.
+                let run = backups.restore(&request, None).await.ok()?.runs.pop()?;
+                self.data_node = run.node_id;
+                run.number
             }
             Kind::Move => {
                 let request = testing::Swarm::move_request("node3");
-                swarm.volumes.start_moves(&request).await.ok()?.operations.first()?.number
+                let operation = swarm.volumes.start_moves(&request).await.ok()?.operations.pop()?;
+                self.data_node = operation.to_node_id;
+                operation.number
             }
             Kind::ImageUpdate => swarm.request(&["db"]).await.updates.first()?.number,
             Kind::Reboots => swarm.maintenance.start_round(&Default::default()).await.ok()?.number,
@@ -150,6 +160,9 @@ impl History {
             }
             Kind::ImageUpdate => {
                 let it: ImageUpdate = get(&view, &key).unwrap().unwrap();
+                if it.phase() == image_update::Phase::Postponed {
+                    return State::Cancelled;
+                }
                 let is = |wanted| it.phase() == wanted;
                 let is_done = is(image_update::Phase::Done);
                 state(
@@ -234,14 +247,13 @@ async fn run(first: Kind, second: Kind, delay: Duration, leader_delay: Duration)
     history.until(|history| history.accepted.iter().all(|work| has_ended(history, *work))).await;
     for &work in &history.accepted {
         let state = history.state(work);
-        let is_replaced =
-            state == State::Cancelled && (work.kind, second) == (Kind::Backup, Kind::Restore);
+        let has_backup = matches!(work.kind, Kind::Backup | Kind::ImageUpdate);
+        let is_replaced = state == State::Cancelled && has_backup && second == Kind::Restore;
         assert!(state == State::Done || is_replaced, "{:?}: {state:?}", work.kind);
     }
 
     history.pass(Duration::from_secs(10)).await;
-    let has_moved = [first, second].contains(&Kind::Move);
-    assert_eq!(history.swarm.nodes_of("db"), if has_moved { "node3" } else { "node1" });
+    assert_eq!(history.swarm.nodes_of("db"), history.data_node);
     assert!(history.swarm.pins().iter().all(|pin| pin.lock.is_none()));
 }
 

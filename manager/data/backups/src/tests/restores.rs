@@ -196,11 +196,15 @@ async fn a_failed_download_or_commit_fails_the_restore() {
 async fn no_download_begins_beside_a_move() {
     let swarm = Swarm::with_backup().await;
     let mut run = swarm.plan(of_data()).await.unwrap().runs.remove(0);
+    *swarm.nodes.fault.lock() = Some((Action::Send, None));
     swarm.start_move().await.unwrap();
+    pass(1).await;
+
     swarm.store.update(|tx| crate::runs::create(tx, &mut run)).await.unwrap();
-    let run = swarm.end_of(run.number).await;
-    assert_eq!(run.transfer_id, 0);
-    assert_failed(run, "is busy");
+    pass(60).await;
+
+    let run = skep_records::backups::open_runs(&swarm.store.view()).remove(0);
+    assert_eq!((run.transfer_id, &*run.message), (0, "a volume is being moved or copied"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -154,7 +154,16 @@ async fn a_backup_waits_for_an_operation_on_its_volume() {
     let swarm = Swarm::with_backup().await;
     *swarm.nodes.fault.lock() = Some((Action::Send, None));
     swarm.start_move().await.unwrap();
-    assert_failed(swarm.finish(Kind::Volumes).await, "is busy");
+    let request = StartBackupRunsRequest { volumes: vec!["data".into()], ..Default::default() };
+    let number = swarm.backups.start(&request, None).await.unwrap().runs[0].number;
+    pass(300).await;
+    let run = skep_records::backups::open_runs(&swarm.store.view()).remove(0);
+    assert_eq!((run.started_at, &*run.message), (0, "a volume is being moved or copied"));
+
+    *swarm.nodes.fault.lock() = None;
+    swarm.store.update(|tx| skep_volumes::cancel(tx, "data")).await.unwrap();
+
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Done);
 }
 
 #[tokio::test(start_paused = true)]

@@ -49,7 +49,7 @@ async fn a_change_of_settings_does_not_undo_a_replacement_that_runs_beside_it() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn results_count_only_in_their_repository() {
+async fn results_of_backups_do_not_count_for_another_repository() {
     for (url, is_same) in [("/backups", true), ("/another", false)] {
         let swarm = Swarm::with_backup().await;
         swarm.backups.add(replacement(url, "new")).await.unwrap();

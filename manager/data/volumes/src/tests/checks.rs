@@ -305,7 +305,8 @@ async fn a_node_takes_part_in_one_copy_at_a_time() {
     };
     swarm.store.update(second).await.unwrap();
     pass(60).await;
-    assert_eq!(swarm.until(Phase::Preparing).await.message, "waiting for an earlier copy");
+    let waiting = swarm.until(Phase::Preparing).await;
+    assert_eq!(waiting.message, "waiting: a volume is being moved or copied");
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,7 +50,7 @@ impl Swarm {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_get_one_node_in_any_order() {
+async fn members_of_a_data_group_get_one_node_in_any_order() {
     for (order, pause) in [([0, 1, 2], 0), ([2, 0, 1], 0), ([2, 0, 1], 10), ([0, 2, 1], 10)] {
         let (swarm, mut specs) = (Swarm::new().await, chain().map(Some));
         for index in order {
@@ -147,7 +147,7 @@ async fn a_group_waits_for_its_node_until_it_is_freed_as_a_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn data_on_two_nodes_is_not_joined() {
+async fn a_data_group_does_not_join_data_that_is_on_two_nodes() {
     let swarm = Swarm::with_chain().await;
     swarm.nodes.disk("node2").others.insert("shop_v3".into(), Default::default());
     pass(15).await;

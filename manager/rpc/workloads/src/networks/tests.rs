@@ -190,7 +190,7 @@ SPAN: services 2, tasks 2, nodes 1
 }
 
 #[tokio::test]
-async fn a_task_that_has_ended_holds_nothing() {
+async fn a_task_that_has_ended_is_not_listed_with_an_address() {
     let ended = |id: &str, desired: TaskState| {
         let mut task = task(id, 1, vec![attached("span", &[&format!("10.0.1.{}", &id[1..])])]);
         task.status = Some(TaskStatus { state: TaskState::Failed.into(), ..Default::default() });

@@ -117,7 +117,7 @@ async fn a_rollback_of_a_label_does_not_run_an_ended_task_again() {
 }
 
 #[tokio::test]
-async fn a_new_spec_starts() {
+async fn an_update_starts_tasks_with_the_new_spec() {
     for spec in specs() {
         let (mut world, web) = running(spec).await;
         revision(&mut world, web, "bad").await;

@@ -61,7 +61,7 @@ async fn a_reboot_interrupts_no_other_work() {
         Restarting empty dpkg                  | Waiting, dpkg is running on node2
         Waiting move                           | Waiting, a volume is being moved or copied
         Waiting deployment                     | Waiting, stack shop is being deployed
-        Waiting image-update                   | Waiting, an image is being updated
+        Waiting image-update                   | Waiting, web is being updated
         Waiting draining@3                     | Waiting, node node3 is being drained
         Waiting task updating                  | Waiting, service web is being updated
         Waiting task rolling-back              | Waiting, service web is being updated

@@ -216,7 +216,10 @@ impl Writer<'_> {
             // The swarm.
             "backup" => self.save(BackupRun::default()),
             "move" => self.save(VolumeOperation::default()),
-            "image-update" => self.save(ImageUpdate::default()),
+            "image-update" => {
+                let services = vec![UpdatedService { name: "web".into(), ..Default::default() }];
+                self.save(ImageUpdate { services, ..Default::default() });
+            }
             "deployment" => {
                 let state = DeploymentState::Started.into();
                 self.save(Deployment { stack: "shop".into(), state, ..Default::default() });

@@ -78,7 +78,7 @@ pub fn remove_stale(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused>
     Ok(History::read(tables, stack)?.stale_removals(tables))
 }
 
-/// Stores the deployments that revision 0.1 has kept in configs as typed objects. Stale ones must
+/// Stores the deployments that release 0.1 has kept in configs as typed objects. Stale ones must
 /// have been removed.
 pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let (mut writes, mut known) = (Vec::new(), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! The deployments of a stack: typed objects, and what revision 0.1 has stored in configs.
+//! The deployments of a stack: typed objects, and what release 0.1 has stored in configs.
 
 pub(crate) mod configs;
 mod packed;

@@ -325,7 +325,7 @@ impl Search {
     }
 
     /// Makes a path absolute without resolving symbolic links in the shell's working directory. As
-    /// in Compose, a project in `current -> releases/7` thus keeps its name after each revision.
+    /// in Compose, a project in `current -> releases/7` thus keeps its name after each deployment.
     fn absolute_of_opened(&self, path: &Path) -> PathBuf {
         let real = std::env::current_dir().unwrap_or_default();
         let entered = self.source.env.get(WORKING_FOLDER_VARIABLE).map(Path::new);

@@ -29,7 +29,7 @@ async fn a_move_survives_a_change_of_leader_in_each_phase() {
         let mut swarm = plain().await;
         // A move that nothing blocks leaves its first phase as soon as the leader sees it.
         if phase == Phase::Preparing {
-            swarm.leader.loops.abort_all();
+            swarm.loops.abort_all();
         }
         swarm.start_move().await.unwrap();
         assert_eq!(swarm.until(phase).await.phase(), phase);

@@ -2,7 +2,7 @@
 
 use axum::{Json, Router};
 use http::{Method, StatusCode, Uri};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use prost::Message as _;
 use serde_json::{Value, json};
 use skep_docker_client::{Engine, typed};

@@ -117,7 +117,7 @@ pub(super) fn fail(
             format!("{failure}: the update had completed before, so it is not rolled back")
         }
         FailureAction::Rollback if service.previous_spec.is_some() => {
-            return roll_back(tx, service, with_cause("update rolled back", &failure));
+            return roll_back(tx, service, with_cause("update rolled back", failure));
         }
         FailureAction::Rollback => format!("{failure}: there is no previous spec to roll back to"),
         FailureAction::Pause | FailureAction::Continue => failure.to_owned(),

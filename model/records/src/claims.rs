@@ -34,7 +34,6 @@ enum Resource {
     /// A volume or a host path, by its node and its name.
     Volume(String, String),
     Stack(String),
-    /// A service outside of a stack, by its name.
     Service(String),
     /// All sites behind the proxy. If one fails, it must be clear which update has broken it.
     Sites,
@@ -101,7 +100,9 @@ impl Work {
         });
         // Like a deployment, a restore may be the fix, so it waits for no update.
         let is_restore = run.kind() == Kind::Restore;
-        claims.extend(is_restore.then(|| (stack_or(&run.stack, &run.service_name), Immediate)));
+        if is_restore {
+            claims.extend(services(&run.stack, &run.stopped_service_names, Immediate));
+        }
         let rank = if is_restore { Rank::Restore } else { Rank::Backup };
         let description = format!("{} has not ended", run.title());
         Work { description, has_started: run.started_at > 0, rank, claims }
@@ -130,8 +131,8 @@ impl Work {
     pub fn of_update(tables: &Tables, update: &ImageUpdate) -> Work {
         let on_sites = if image_updates::is_of_proxy(tables, update) { Exclusive } else { Shared };
         let mut claims = vec![(Resource::Machines, Shared), (Resource::Sites, on_sites)];
-        let services = update.services.iter();
-        claims.extend(services.map(|service| (stack_or(&update.stack, &service.name), Exclusive)));
+        let names = update.services.iter().map(|service| &service.name);
+        claims.extend(services(&update.stack, names, Exclusive));
         Work {
             description: format!("{} is being updated", image_updates::service_names(update)),
             has_started: update.phase() != image_update::Phase::Waiting,
@@ -192,8 +193,15 @@ pub fn open_work(tables: &Tables, now: i64) -> Vec<Work> {
     all
 }
 
-fn stack_or(stack: &str, service: &str) -> Resource {
-    if stack.is_empty() { Resource::Service(service.into()) } else { Resource::Stack(stack.into()) }
+/// Claims services by their names, and their stack if they have one.
+fn services<'n>(
+    stack: &str,
+    names: impl IntoIterator<Item = &'n String>,
+    mode: Mode,
+) -> Vec<(Resource, Mode)> {
+    let stack = (!stack.is_empty()).then(|| Resource::Stack(stack.to_owned()));
+    let services = names.into_iter().cloned().map(Resource::Service);
+    services.chain(stack).map(|resource| (resource, mode)).collect()
 }
 
 fn volumes(node_id: &str, names: &[String], mode: Mode) -> Vec<(Resource, Mode)> {

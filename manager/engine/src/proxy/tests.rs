@@ -29,7 +29,7 @@ fn proxy(root: &Path, answer: Value) -> Proxy {
 }
 
 fn container(mounted: &str) -> Value {
-    json!({ "State": "running", "Mounts": [{ "Source": mounted }] })
+    json!({ "Mounts": [{ "Source": mounted }] })
 }
 
 #[tokio::test]
@@ -70,7 +70,8 @@ async fn the_keys_are_removed_when_neither_a_proxy_nor_the_leader_needs_them() {
         [("/srv", false, false), ("/srv", true, true), (PROXY_FOLDER, false, true)]
     {
         let root = tempfile::tempdir().unwrap();
-        let proxy = proxy(root.path(), json!([container(mounted)]));
+        let listed = json!([{ "State": "running", "Mounts": [{ "Source": mounted }] }]);
+        let proxy = proxy(root.path(), listed);
         let path = proxy.file.folder().join("skep.yaml");
         proxy.file.create_folder().unwrap();
         fs::write(&path, "keys").unwrap();

@@ -87,7 +87,8 @@ fn store_work(tx: &mut Tx, kind: &str, has_started: bool) -> Result<Work, Record
             Work::of_operation(&operation)
         }
         kind @ ("update" | "proxy") => {
-            let services = vec![UpdatedService { id: kind.into(), ..Default::default() }];
+            let name = format!("{stack}_{kind}");
+            let services = vec![UpdatedService { id: kind.into(), name, ..Default::default() }];
             let mut update = ImageUpdate { stack, services, ..Default::default() };
             if kind == "proxy" {
                 update.stack.clear();

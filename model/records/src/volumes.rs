@@ -59,9 +59,9 @@ pub fn operations(tables: &Tables) -> Vec<VolumeOperation> {
     crate::runs::all(tables)
 }
 
-/// Finds the unfinished operation on a volume.
+/// Finds the unfinished operation on a volume. Of two, the older one waits for the newer one's run.
 pub fn active_operation(tables: &Tables, name: &str) -> Option<VolumeOperation> {
-    operations(tables).into_iter().find(|one| !one.has_ended() && one.concerns(name))
+    operations(tables).into_iter().rfind(|one| !one.has_ended() && one.concerns(name))
 }
 
 /// Returns the host name of a node, or its ID if the node was removed.

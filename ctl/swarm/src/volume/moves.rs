@@ -59,7 +59,7 @@ pub struct Move {
     volumes: Vec<String>,
 }
 
-/// Cancel the move, export, import, backup, restore or job of a volume, and start its tasks again
+/// Cancel each move, export, import, backup, restore or job of a volume, and start its tasks again
 #[derive(Debug, clap::Args)]
 pub struct Cancel {
     /// Timeout for the operation to end; exit code 3 on timeout

@@ -52,13 +52,12 @@ pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
             .into_iter()
             .flat_map(|node| users_of.get(&[name.as_str(), node]));
         add_users(tables, &mut volume, &Vec::from_iter(users.flatten().copied()));
-        let mut of_volume = operations.iter().filter(|one| one.concerns(name));
-        volume.operation = of_volume
-            .rfind(|one| {
-                one.node_id == *node_id
-                    || one.to_node_id == *node_id && one.phase() >= Phase::Starting
-            })
-            .cloned();
+        let of_volume = operations.iter().filter(|one| one.concerns(name));
+        let on_node = of_volume.filter(|one| {
+            one.node_id == *node_id || one.to_node_id == *node_id && one.phase() >= Phase::Starting
+        });
+        // A move that has waited for a backup or a restore is older than the steps of that run.
+        volume.operation = on_node.max_by_key(|one| (!one.has_ended(), one.number)).cloned();
         volume
     });
     let is_gone = |volume: &LocalVolume| {

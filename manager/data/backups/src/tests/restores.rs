@@ -208,6 +208,21 @@ async fn no_download_begins_beside_a_move() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_move_that_has_waited_for_a_restore_is_shown_as_the_operation_of_the_volume() {
+    let swarm = Swarm::with_backup().await;
+    *swarm.nodes.fault.lock() = Some((Action::Send, None));
+    let number = swarm.start_restore("", true).await.unwrap();
+    swarm.start_move().await.unwrap();
+
+    assert_eq!(swarm.end_of(number).await.phase(), RunPhase::Done);
+    pass(10).await;
+
+    let listed = skep_volumes::listing::all(&swarm.store.view(), &swarm.volumes.reports.samples());
+    let shown = listed[0].operation.as_ref().unwrap();
+    assert_eq!((shown.kind().word(), shown.phase().word()), ("move", "copying"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_two_restores_at_once_only_one_starts() {
     for nodes in [["node1", "node1"], ["node1", "node2"], ["node2", "node3"]] {
         let swarm = Swarm::with_backup().await;

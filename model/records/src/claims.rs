@@ -4,7 +4,7 @@
 //! transaction in which nothing blocks it:
 //!
 //! - Started work blocks all that conflicts with it.
-//! - Waiting work blocks only work of a later [`Rank`], so no two wait for each other.
+//! - Waiting work blocks only work of a later `Rank`, so no two wait for each other.
 //! - Started work waits only for its own steps: an image update for its backups, and a backup for
 //!   its snapshot. A step is blocked by nothing that waits for its parent.
 //!

@@ -168,7 +168,8 @@ pub fn set_version(request: &mut Request, version: &str) {
     }
 }
 
-/// Takes the raw connection out of a response of [`Engine::pass`], if the engine has hijacked it.
+/// Takes the raw connection out of a response of `PairedEngine::pass`, if the engine has hijacked
+/// it.
 pub fn take_hijacked(response: &mut Response) -> Option<hyper::upgrade::OnUpgrade> {
     match response.extensions_mut().remove()? {
         Hijacked::Engine(upgrade) => Some(upgrade),
